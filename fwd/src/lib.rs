@@ -27,6 +27,7 @@ pub mod neighbors;
 mod pause;
 mod pins;
 mod pipeline;
+mod policer;
 mod publication;
 mod storm;
 mod sync;
@@ -49,5 +50,6 @@ pub use learner::{
 pub use live::LiveState;
 pub use pause::Pause;
 pub use pipeline::{Worker, WorkerParts};
+pub use policer::PolicerRegistry;
 pub use publication::{ImageReceiver, Publisher, publication};
 pub use takeover_monitor::TakeoverMonitor;

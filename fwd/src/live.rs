@@ -14,6 +14,7 @@ use crate::image::BridgePortImage;
 use crate::lag::LagRegistry;
 use crate::neighbors::NeighborTable;
 use crate::pins::PinTable;
+use crate::policer::PolicerRegistry;
 use crate::takeover_monitor::TakeoverMonitor;
 use crate::underlay::UnderlayRegistry;
 
@@ -62,6 +63,8 @@ pub struct LiveState {
     pub(crate) neighbors: NeighborTable,
     /// The state of LAGs and their members.
     pub(crate) lags: LagRegistry,
+    /// The token buckets of rate limits.
+    policers: PolicerRegistry,
     pub(crate) takeover_monitor: TakeoverMonitor,
 }
 
@@ -80,6 +83,7 @@ impl LiveState {
             underlay: UnderlayRegistry::default(),
             neighbors: NeighborTable::new(),
             lags: LagRegistry::default(),
+            policers: PolicerRegistry::default(),
             takeover_monitor: TakeoverMonitor::default(),
         }
     }
@@ -124,6 +128,10 @@ impl LiveState {
     /// Returns the state of LAGs.
     pub fn lags(&self) -> &LagRegistry {
         &self.lags
+    }
+
+    pub fn policers(&self) -> &PolicerRegistry {
+        &self.policers
     }
 
     pub fn takeover_monitor(&self) -> &TakeoverMonitor {

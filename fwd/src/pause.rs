@@ -1,4 +1,4 @@
-//! Back-pressure on an access port that sends nothing but a storm.
+//! Back-pressure on an access port that sends nothing but a storm, or far more than a rate limit allows.
 //!
 //! Only a lookup shows that a frame is unknown unicast, so a frame that storm control drops has already cost two cache
 //! misses. A busy worker therefore polls such a port less often, and the excess stays with the sender or its device. An
@@ -19,10 +19,10 @@ impl Pause {
     /// call.
     const LONG_BURST: usize = BURST / 2;
 
-    /// Returns the pause after storm control dropped a whole burst of `frames`. Trunks and underlay links never pause:
+    /// Returns the pause after storm control or rate limits dropped a whole burst of `frames`. Trunks and underlay links never pause:
     /// their queues also hold other senders' frames, LACP and BFD.
     #[inline]
-    pub(crate) const fn after_storm(interface: &InterfaceImage, frames: usize) -> Self {
+    pub(crate) const fn after_excess(interface: &InterfaceImage, frames: usize) -> Self {
         let is_shared =
             interface.tpid != NO_TPID || interface.has_underlay || interface.lag_member != 0;
         if is_shared || frames < Self::LONG_BURST { Self::NONE } else { Self::STORM }

@@ -2,7 +2,8 @@
 //!
 //! The steps run the pipeline's own code (admission, reassembly, lookup, rewrite or encapsulation), and property tests
 //! compare each trace with what a worker then does. Nothing is learned, counted or sent. A trace ignores storm control
-//! and the rate limits of control frames and fragments, because their token buckets belong to the workers.
+//! and the rate limits of control frames and fragments, because their token buckets belong to the workers. It names the
+//! rate limits of ports and VLAN links, and assumes that the frame is within them.
 
 mod egress;
 mod outcome;
@@ -186,11 +187,12 @@ impl<'i> Tracer<'i> {
             self.steps.push(Step::LeaseExpired);
             return Err(DropReason::TrunkStandby);
         }
+        self.steps.extend(image.ingress_bucket(parsed).map(|bucket| Step::RateLimit(bucket.rate)));
         self.source(parsed)?;
         let exit = EgressTrace { fid, mark: class.mark, ..self.exit(frame, parsed.rx_meta) };
         match self.destination(parsed) {
             Destination::BridgePort(index) => {
-                Ok(Verdict::Send(vec![exit.copy(self.bridge_port(index))]))
+                Ok(Verdict::Send(vec![exit.bridged(self.bridge_port(index))]))
             }
             Destination::Drop(reason) => {
                 let to = redirect_target(image, reason, parsed).ok_or(reason)?;
@@ -207,7 +209,7 @@ impl<'i> Tracer<'i> {
                 let mut copies: Vec<Copy> =
                     siblings(image, parsed).map(|to| onward.copy(to)).collect();
                 copies.extend(
-                    image.flood_targets(class, parsed.flood_list()).map(|to| exit.copy(to)),
+                    image.flood_targets(class, parsed.flood_list()).map(|to| exit.bridged(to)),
                 );
                 if copies.is_empty() {
                     return Err(image.no_flood_reason(class));

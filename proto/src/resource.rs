@@ -25,6 +25,7 @@ mod metadata;
 mod mirror;
 mod overlay;
 mod ports;
+mod rate_limit;
 
 pub use failover::failover;
 pub use mask::merge;
@@ -260,6 +261,7 @@ impl From<&VlanLink> for v1::VlanLink {
             bridge: link.bridge.to_string(),
             join: link.join,
             inner_vid: link.key.inner_vid.map(raw),
+            rate_limit: rate_limit::write(link.rate_limit),
         }
     }
 }
@@ -311,6 +313,7 @@ pub fn vlan_link(path: &str, link: &v1::VlanLink) -> Result<VlanLink, BadField> 
         },
         bridge: name(&at("bridge"), &link.bridge)?,
         join: link.join,
+        rate_limit: rate_limit::read(path, link.rate_limit)?,
     })
 }
 

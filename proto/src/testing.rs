@@ -9,12 +9,13 @@ use std::time::Duration;
 use bridge_model::compile::{MacLimit, OverLimit, StormLimits, StormRate};
 use bridge_model::lacp::{Mode, Rate};
 use bridge_model::replicated::Object;
+use bridge_model::text::BitRate;
 use bridge_model::topology::{
     AccessPort, AdminState, Ageing, Attachment, BfdTimers, Binding, Bridge, ControlPlane,
     Direction, Failover, Fragmentation, GatewayBridge, Host, IpFamily, LacpOptions, Lag,
-    LinkAttachment, LinkKey, MacPolicy, Mirror, NativeEgress, RedundancyMode, ReservedPolicy,
-    Route, Seed, SendsTo, StaticKey, StaticMac, StormControl, Topology, TrunkPort, Tunnel,
-    TunnelDscp, TunnelKind, TunnelZone, UdpChecksum, UnderlayLink, VlanLink, VlanSet, Vtep,
+    LinkAttachment, LinkKey, MacPolicy, Mirror, NativeEgress, RateLimit, RedundancyMode,
+    ReservedPolicy, Route, Seed, SendsTo, StaticKey, StaticMac, StormControl, Topology, TrunkPort,
+    Tunnel, TunnelDscp, TunnelKind, TunnelZone, UdpChecksum, UnderlayLink, VlanLink, VlanSet, Vtep,
 };
 use bridge_model::types::{IndividualMac, MacAddr, Name, Tpid, VlanId, Vni};
 use proptest::collection::{btree_map, btree_set, vec};
@@ -224,19 +225,27 @@ fn trunk() -> impl Strategy<Value = TrunkPort> {
     )
 }
 
+fn rate_limit() -> BoxedStrategy<RateLimit> {
+    let rate = (BitRate::MIN..=BitRate::MAX).prop_map(|bits| BitRate::new(bits).unwrap());
+    (option::weighted(0.2, rate.clone()), option::weighted(0.2, rate))
+        .prop_map(|(ingress, egress)| RateLimit { ingress, egress })
+        .boxed()
+}
+
 fn vlan_link() -> impl Strategy<Value = VlanLink> {
-    (name(), vid(), option::of(vid()), name(), any::<bool>()).prop_map(
-        |(gateway_bridge, vid, inner_vid, bridge, join)| VlanLink {
+    (name(), vid(), option::of(vid()), name(), any::<bool>(), rate_limit()).prop_map(
+        |(gateway_bridge, vid, inner_vid, bridge, join, rate_limit)| VlanLink {
             key: LinkKey { gateway_bridge, vid, inner_vid },
             bridge,
             join,
+            rate_limit,
         },
     )
 }
 
 fn access_port() -> impl Strategy<Value = AccessPort> {
     let limits = ((mac_limit(), mac_policy()), storm_limits(), any::<[bool; 2]>());
-    (name(), name(), option::of(binding()), admin(), limits, mirror()).prop_map(
+    (name(), name(), option::of(binding()), admin(), limits, mirror(), rate_limit()).prop_map(
         |(
             name,
             bridge,
@@ -244,6 +253,7 @@ fn access_port() -> impl Strategy<Value = AccessPort> {
             admin,
             ((mac_limit, mac_policy), port, [bpdu_guard, loop_probes]),
             mirror,
+            rate_limit,
         )| AccessPort {
             name,
             bridge,
@@ -252,6 +262,7 @@ fn access_port() -> impl Strategy<Value = AccessPort> {
             mac_limit,
             mac_policy,
             storm_control: StormControl { port, per_vlan: StormLimits::default() },
+            rate_limit,
             bpdu_guard,
             loop_probes,
             mirror,

@@ -97,6 +97,7 @@ impl Oracle {
         }
         // Sort, so that the first copies win if storm control admits only some on a port.
         others.sort();
+        self.has_flooded = true;
         let outcome = self.send_copies(arrival, transit, &others, Some(kind));
         // A flooded frame gets no MTU notice, since another copy may have reached its destination.
         self.notices.retain(|notice| !matches!(notice, Notice::TooBig { .. }));
@@ -132,6 +133,12 @@ impl Oracle {
             let limits = flooded.zip(self.site.egress_storm_limits(bridge_port));
             let refused = limits.and_then(|(kind, (at, control))| {
                 self.storms.admit(self.now, (&at.0, at.1), &control, (Direction::Out, kind)).err()
+            });
+            let refused = refused.or_else(|| {
+                let is_local = self.site.peer_at(bridge_port).is_none();
+                let limit =
+                    self.site.rate_limit(&arrival.domain, bridge_port).filter(|_| is_local)?;
+                self.rate_buckets.admit(self.now, limit, Direction::Out, transit).err()
             });
             let tried = match refused {
                 Some(reason) => {

@@ -31,6 +31,7 @@ mod leases;
 mod outcome;
 mod overlay;
 mod policy;
+mod rate_limit;
 mod reserved;
 mod rewrite;
 mod site;
@@ -56,6 +57,7 @@ use wire::reserved as reserved_addresses;
 use classify::{Arrival, Ingress};
 use fdb::Fdb;
 use fragment::{Fragments, Reassembled};
+use rate_limit::RateBuckets;
 use rewrite::Transit;
 use site::Site;
 use storm::{Direction, Kind, Storms};
@@ -73,11 +75,14 @@ pub struct Oracle {
     /// MAC tables by gateway bridge and VID (or QinQ pair), linked or not.
     gateways: BTreeMap<LinkKey, Fdb>,
     storms: Storms,
+    rate_buckets: RateBuckets,
     fragments: Fragments,
     /// IP-to-MAC bindings of the bridges with ARP/ND suppression.
     known: BTreeMap<(Name, IpAddr), KnownNeighbor>,
     /// The notices caused by the last frame.
     notices: Vec<Notice>,
+    /// Whether the last frame was flooded.
+    has_flooded: bool,
 }
 
 impl Oracle {
@@ -89,9 +94,11 @@ impl Oracle {
             bridges: BTreeMap::new(),
             gateways: BTreeMap::new(),
             storms: Storms::default(),
+            rate_buckets: RateBuckets::default(),
             fragments: Fragments::default(),
             known: BTreeMap::new(),
             notices: Vec::new(),
+            has_flooded: false,
         }
     }
 
@@ -125,12 +132,18 @@ impl Oracle {
     pub fn frame(&mut self, now: Duration, interface: InterfaceId, frame: &[u8]) -> Outcome {
         self.tick(now);
         self.notices.clear();
+        self.has_flooded = false;
         self.decide(interface, frame).unwrap_or_else(Outcome::Dropped)
     }
 
     /// Returns the protocol notices caused by the last frame, sorted.
     pub fn notices(&self) -> &[Notice] {
         &self.notices
+    }
+
+    /// Whether the last frame was flooded.
+    pub const fn has_flooded(&self) -> bool {
+        self.has_flooded
     }
 
     /// Decides a frame's outcome by applying sections 2 to 5 of the forwarding rules in order.
@@ -171,6 +184,11 @@ impl Oracle {
         }
         // 2.5 and 3: classification.
         let arrival = self.site.classify(ports, &header)?;
+        let transit = Transit::new(frame, header, arrival.popped);
+        // 2.7: the rate limit comes before the limits of rule 2.6.
+        if let Some(limit) = self.site.rate_limit(&arrival.domain, &arrival.bridge_port) {
+            self.rate_buckets.admit(self.now, limit, Direction::In, &transit)?;
+        }
         // 2.6: storm control runs after classification, so that an unclassified frame spends no token.
         if let Some(kind) = Kind::of_group(header.destination) {
             let at = arrival.port_and_vid();
@@ -178,7 +196,6 @@ impl Oracle {
         }
         // 4: learning and forwarding.
         self.learn(&arrival, source)?;
-        let transit = Transit::new(frame, header, arrival.popped);
         self.forward(&arrival, &transit)
     }
 

@@ -149,6 +149,9 @@ drop_reasons! {
     StormUnknown = "storm_unknown", Forward, Attack,
         "The rate of frames to unknown destinations exceeds the storm control limit of the port, or of the VLAN on it.",
         "Look for a sender that scans addresses or for destinations that never answer; raise `stormControl.unknownUnicast` if the rate is legitimate.";
+    RateLimitIngress = "rate_limit_ingress", Admission, Expected,
+        "The access port, or a VLAN on the trunk, sends more than the `rateLimit` of that port or VLAN link allows.",
+        "Nothing if the limit is meant to hold: TCP finds it by losing frames. Otherwise raise `rateLimit.ingress`; on a trunk, the sample names the VLAN.";
     MacLimit = "mac_limit", Learn, Capacity,
         "The bridge or port has reached its MAC limit, and its policy drops frames from new MACs.",
         "Raise `macLimit`, set its policy to `forward`, or find the end host that sends from many MACs.";
@@ -221,6 +224,9 @@ drop_reasons! {
     StormEgress = "storm_egress", Transmit, Attack,
         "The BUM traffic that leaves the port, or a VLAN on it, exceeds its storm control limit.",
         "Look for a loop or a broken sender on the other side: the sample names where the frame came in. Raise the limit in `stormControl` of the port if the rate is legitimate.";
+    RateLimitEgress = "rate_limit_egress", Transmit, Expected,
+        "More is sent to the access port, or into a VLAN on the trunk, than the `rateLimit` of that port or VLAN link allows.",
+        "Nothing if the limit is meant to hold: TCP finds it by losing frames. Otherwise raise `rateLimit.egress`; the sample names where the frame came in.";
     MtuExceeded = "mtu_exceeded", Transmit, Config,
         "The frame is longer than the egress port's MTU allows.",
         "Raise the MTU of the egress device, or lower it at the sender.";

@@ -39,9 +39,9 @@ pub use output::{
     BridgePort, BridgePortRoute, Class, CompileError, Compiled, Encapsulation, FailedOver,
     FidTable, FloodGroup, FloodGroups, Hosts, InterfaceTable, LagTable, MacLimit, MirrorTable,
     NameHash, Note, OverLimit, PathTable, PeerTable, PortTable, ProbedBridgePort, ProbedPort,
-    PushTags, Redirect, Relay, ReservedAction, ReservedTable, SegmentSources, SegmentTable,
-    Standby, StaticMacs, StormLimits, StormRate, SwitchoverRole, SwitchoverTable, TUNNEL_GROUP,
-    Tables, TaggedClasses, TransitClasses, TransitGap, TransitGaps, UnderlayLinkTable,
-    UnderlayTable, VidClasses, VniTable, probe_source,
+    PushTags, RateLimitTable, Redirect, Relay, ReservedAction, ReservedTable, SegmentSources,
+    SegmentTable, Standby, StaticMacs, StormLimits, StormRate, SwitchoverRole, SwitchoverTable,
+    TUNNEL_GROUP, Tables, TaggedClasses, TransitClasses, TransitGap, TransitGaps,
+    UnderlayLinkTable, UnderlayTable, VidClasses, VniTable, probe_source,
 };
 pub use over_limit::fit;

@@ -198,7 +198,7 @@ accessPorts:
             let vid_of = |raw| crate::types::VlanId::new(raw).unwrap();
             let (vid, inner_vid) = (vid_of(vid), inner.map(vid_of));
             let key = LinkKey { gateway_bridge: name("gw"), vid, inner_vid };
-            Object::VlanLink(VlanLink { key, bridge: name(to), join: false })
+            Object::VlanLink(VlanLink::new(key, name(to)))
         };
         let port = |text, interface| {
             let binding = Binding { host: name("h"), interface: name(interface) };

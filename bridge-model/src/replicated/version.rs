@@ -9,7 +9,7 @@ use std::fmt;
 
 use super::{Action, Change, Edit, NodeId, Object, Replicated};
 use crate::topology::{
-    ControlPlane, Fragmentation, Kind, MacPolicy, Mirror, SendsTo, Topology, TunnelZone,
+    ControlPlane, Fragmentation, Kind, MacPolicy, Mirror, RateLimit, SendsTo, Topology, TunnelZone,
 };
 
 /// A version of the log's format and of the rules that apply it.
@@ -109,6 +109,7 @@ fn of_object(object: &Object) -> LogVersion {
         .max(of_outer_headers(object))
         .max(of_mac_policy(object))
         .max(of_mirror(object))
+        .max(of_rate_limit(object))
 }
 
 /// Version 2 is needed for `nativeEgress` on a trunk and `dot1qTunnel` on a bridge.
@@ -183,6 +184,15 @@ fn of_mirror(object: &Object) -> LogVersion {
         Object::AccessPort(port) if port.mirror != Mirror::NONE => LogVersion::V2,
         _ => LogVersion::V1,
     }
+}
+
+fn of_rate_limit(object: &Object) -> LogVersion {
+    let limit = match object.bare() {
+        Object::VlanLink(link) => link.rate_limit,
+        Object::AccessPort(port) => port.rate_limit,
+        _ => RateLimit::NONE,
+    };
+    if limit == RateLimit::NONE { LogVersion::V1 } else { LogVersion::V3 }
 }
 
 fn of_flood_groups(object: &Object) -> LogVersion {
@@ -271,6 +281,21 @@ mod tests {
                 let text = site.replace(object, keys);
                 let text = objects.iter().fold(text, |text, rest| text.replace(rest, "admin: up"));
                 assert_eq!(of_site(&crate::site::parse("test", &text).unwrap()), version, "{text}");
+            }
+        }
+    }
+
+    #[test]
+    fn rate_limit_needs_log_version_3() {
+        for object in [
+            "accessPorts: [{name: p, bridge: web",
+            "vlanLinks: [{gatewayBridge: gw, vid: 10, bridge: web",
+        ] {
+            for (limit, version) in
+                [("unlimited", LogVersion::V1), ("{egress: 1G}", LogVersion::V3)]
+            {
+                let text = format!("{object}, rateLimit: {limit}}}]");
+                assert_eq!(of_site(&crate::site::parse_objects("test", &text).unwrap()), version);
             }
         }
     }

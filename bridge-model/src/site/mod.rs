@@ -5,7 +5,7 @@
 //! locations.
 //!
 //! Each key is declared with its field in [`crate::topology`], by the macro in `keys`. The formats of
-//! the values are in `values`, `overlay` and `storm`.
+//! the values are in `values`, `overlay`, `storm` and `rate_limit`.
 
 mod document;
 mod emit;
@@ -18,6 +18,7 @@ mod node;
 pub(crate) mod object;
 pub(crate) mod object_counts;
 pub(crate) mod overlay;
+pub(crate) mod rate_limit;
 mod reference;
 pub(crate) mod seed;
 pub(crate) mod storm;

@@ -3,11 +3,10 @@
 use super::keys::{Format, Key, KeyInfo, Mapping, site_keys};
 use super::node::{Node, Value};
 use super::object::Object;
-use super::values::{COUNT, Errors, is_word};
+use super::values::{COUNT, Errors, UNLIMITED, is_unlimited};
 use crate::compile::{StormLimits, StormRate};
 use crate::topology::{StormControl, Value as Written};
 
-const UNLIMITED: &str = "unlimited";
 const PER_VLAN: &str = "perVlan";
 
 /// The text of [`StormLimits::STANDARD`], as shown in the site-file reference.
@@ -88,11 +87,6 @@ fn mapping<T>(
     let value = read(&mut object);
     object.close();
     Some(value)
-}
-
-fn is_unlimited(node: &Node) -> bool {
-    // YAML 1.1 tools rewrite `off` as `false`.
-    [UNLIMITED, "off", "false", "disabled"].iter().any(|keyword| is_word(node, keyword))
 }
 
 /// Reads the rates. An omitted rate keeps its value from `limits`.

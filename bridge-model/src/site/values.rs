@@ -91,6 +91,14 @@ pub(super) fn is_word(node: &Node, keyword: &str) -> bool {
     matches!(&node.value, Value::Scalar(text) if is_keyword(text, keyword))
 }
 
+/// The keyword that lifts a limit.
+pub(super) const UNLIMITED: &str = "unlimited";
+
+pub(super) fn is_unlimited(node: &Node) -> bool {
+    // YAML 1.1 tools rewrite `off` as `false`.
+    [UNLIMITED, "off", "false", "disabled"].iter().any(|keyword| is_word(node, keyword))
+}
+
 pub(super) fn word<T: Copy>(errors: &mut Errors, node: &Node, words: &[(&str, T)]) -> Option<T> {
     if let Some((_, value)) = words.iter().find(|(word, _)| is_word(node, word)) {
         return Some(*value);

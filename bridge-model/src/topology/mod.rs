@@ -23,6 +23,7 @@ mod object_ref;
 mod objects;
 mod overlay;
 mod overlay_error;
+mod rate_limit;
 mod seed;
 mod selector;
 mod value;
@@ -53,6 +54,7 @@ pub use overlay::{
     UdpChecksum, UnderlayLink, Vtep, unfit_for_host, unfit_for_link,
 };
 pub use overlay_error::{FieldPath, OverlayError};
+pub use rate_limit::RateLimit;
 pub use seed::{InvalidSeed, Seed};
 pub use selector::{InvalidSelector, Selector};
 pub use value::Value;

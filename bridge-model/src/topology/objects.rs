@@ -5,11 +5,12 @@ use std::fmt;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use super::{MacPolicy, Mirror, NativeEgress, Seed, VlanSet};
+use super::{MacPolicy, Mirror, NativeEgress, RateLimit, Seed, VlanSet};
 use crate::compile::{MacLimit, StormLimits};
 use crate::site::groups::{ATTACHMENT, BINDING, LINK_VIDS, MAC_LIMIT};
-use crate::site::keys::{Group, Key, site_keys};
+use crate::site::keys::{Group, Key, Mapping, site_keys};
 use crate::site::overlay::GROUP;
+use crate::site::rate_limit::RATE_LIMIT;
 use crate::site::seed::SEED;
 use crate::site::storm::{ACCESS_STORM, STORM_DEFAULT, TRUNK_STORM, trunk_storm_keys};
 use crate::site::values::{
@@ -364,7 +365,12 @@ site_keys! {
         /// The bridge may have further links to the same gateway bridge, which joins their VLANs into
         /// one.
         join: bool = false => Key::new("join", BOOL);
+        /// The highest bit rate between the VLAN and the bridge, on each host that forwards the VLAN.
+        rate_limit: RateLimit = RateLimit::NONE
+            => Key::new("rateLimit", RATE_LIMIT).unset("unlimited").nested(RateLimit::keys)
+            .note("See [Rate limits](../setup/rate-limits.md).");
     }
+    pub fn new(key: LinkKey, bridge: Name);
 }
 
 site_keys! {
@@ -388,6 +394,10 @@ site_keys! {
         storm_control: StormControl = StormControl::default()
             => Key::new("stormControl", ACCESS_STORM).unset(STORM_DEFAULT)
             .note("The three keys are as for [trunks](#trunks).");
+        /// The highest bit rate from and to the port.
+        rate_limit: RateLimit = RateLimit::NONE
+            => Key::new("rateLimit", RATE_LIMIT).unset("unlimited").nested(RateLimit::keys)
+            .note("See [Rate limits](../setup/rate-limits.md).");
         /// BPDU guard: a spanning tree frame that arrives blocks the port, or its VLAN on a trunk. Use
         /// it where no bridge should be attached.
         bpdu_guard: bool = false => Key::new("bpduGuard", BOOL)

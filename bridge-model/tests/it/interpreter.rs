@@ -2,6 +2,7 @@
 //! It shares no code with the oracle, so a bug in the compiler or the oracle shows as a difference.
 
 mod egress;
+mod rate_limit;
 mod suppression;
 mod underlay;
 
@@ -37,6 +38,7 @@ const FRAME: u128 = 1_000_000_000;
 const EGRESS_OFFSET: u8 = 3;
 
 use egress::{Egress, InFlight};
+use rate_limit::{Direction, RateBuckets};
 
 pub(crate) struct Interpreter {
     pub(crate) numbering: Numbering,
@@ -46,6 +48,7 @@ pub(crate) struct Interpreter {
     now: Duration,
     learned: BTreeMap<(Fid, IndividualMac), (BridgePortId, Duration)>,
     buckets: BTreeMap<BucketKey, Bucket>,
+    rate_buckets: RateBuckets,
     /// The resolved next hops on the underlay.
     neighbors: BTreeMap<IpAddr, MacAddr>,
     /// The suppression table: the owner of each IP address in a bridge.
@@ -108,6 +111,7 @@ impl Interpreter {
             now: Duration::ZERO,
             learned: BTreeMap::new(),
             buckets: BTreeMap::new(),
+            rate_buckets: RateBuckets::new(),
             neighbors: BTreeMap::new(),
             known: BTreeMap::new(),
             notices: Vec::new(),
@@ -230,6 +234,9 @@ impl Interpreter {
         let behind = port.map(|(port, _)| port);
         let port = port.filter(|_| !ingress.is_tunnelled);
         let destination = in_flight.header.destination;
+        if !ingress.is_tunnelled {
+            self.police((ingress.fid, ingress.bridge_port), Direction::Ingress, in_flight)?;
+        }
         if destination.is_group() {
             self.storm(port, u8::from(!destination.is_broadcast()))?;
         }
@@ -438,10 +445,12 @@ impl Interpreter {
         let kind = egress_kind(header.destination);
         let mut egress = Egress::default();
         for bridge_port in targets {
-            if known.is_none()
-                && let BridgePortRoute::Port { interface, port, vid, .. } =
-                    fid.bridge_ports[bridge_port.index()].route
-                && let Err(reason) = self.storm(Some((port, vid)), kind)
+            if let BridgePortRoute::Port { interface, port, vid, .. } =
+                fid.bridge_ports[bridge_port.index()].route
+                && let Err(reason) =
+                    self.storm(known.is_none().then_some((port, vid)), kind).and_then(|()| {
+                        self.police((ingress.fid, bridge_port), Direction::Egress, in_flight)
+                    })
             {
                 egress.refuse(interface, reason);
                 continue;

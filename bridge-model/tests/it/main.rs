@@ -35,6 +35,7 @@ mod overlay_sites;
 #[cfg(test)]
 mod port_modes;
 #[cfg(test)]
+mod rate_limits;
 mod replicated;
 #[cfg(test)]
 mod reserved;

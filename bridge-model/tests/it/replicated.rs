@@ -106,7 +106,7 @@ fn gateway(text: &str) -> Object {
 fn link(gateway: &str, vid: u16, bridge: &str) -> Object {
     let vid = VlanId::new(vid).unwrap();
     let key = LinkKey { gateway_bridge: name(gateway), vid, inner_vid: None };
-    Object::VlanLink(VlanLink { key, bridge: name(bridge), join: false })
+    Object::VlanLink(VlanLink::new(key, name(bridge)))
 }
 
 /// A cluster with the gateway bridge `gw` and the bridges `web` and `db`.
@@ -128,7 +128,7 @@ fn object_lookup_accepts_only_canonical_ids() {
         bridge("web"),
         link("g.1", 9, "web"),
         link("g.1", 10, "web"),
-        Object::VlanLink(VlanLink { key: pair, bridge: name("web"), join: true }),
+        Object::VlanLink(VlanLink { join: true, ..VlanLink::new(pair, name("web")) }),
         Object::StaticMac(StaticMac {
             key: plain,
             port: name("p"),

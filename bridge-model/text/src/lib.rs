@@ -2,6 +2,7 @@
 //! safe display on a terminal or in a log.
 #![forbid(unsafe_code)]
 
+mod bit_rate;
 mod decode;
 mod duration;
 mod excerpt;
@@ -10,6 +11,7 @@ mod spelling;
 
 use std::fmt;
 
+pub use bit_rate::{BitRate, InvalidBitRate};
 pub use decode::{NotText, decode};
 pub use duration::{BareNumber, InvalidDuration, Readable, parse_duration};
 pub use excerpt::Excerpt;

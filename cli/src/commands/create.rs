@@ -79,7 +79,7 @@ fn vlans(site: &Topology, range: &VlanRange, texts: &[String]) -> Result<Vec<Obj
     for vid in range.vids.iter() {
         let (mut of_link, mut of_bridge): (Vec<_>, Vec<_>) = for_vid(texts, vid)?
             .into_iter()
-            .partition(|it| matches!(it.key(), "bridge" | "join" | "innerVid"));
+            .partition(|it| matches!(it.key(), "bridge" | "join" | "innerVid" | "rateLimit"));
         if let Some(given) = of_bridge.iter().find(|it| it.key() == "name") {
             let name = Escaped(given.text().unwrap_or("NAME"));
             return Err(Failure::Usage(format!(

@@ -199,8 +199,7 @@ pub(crate) fn resources() -> Vec<Resource> {
         gateway_bridge: "gw".to_owned(),
         vid: 10,
         bridge: "web".to_owned(),
-        join: false,
-        inner_vid: None,
+        ..VlanLink::default()
     };
     let access = AccessPort {
         bridge: "web".to_owned(),

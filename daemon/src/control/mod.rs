@@ -369,6 +369,7 @@ impl Control {
             learning.learner.mark_quiescent();
             learning.learner.live().underlay().prune();
             learning.learner.live().lags().prune();
+            learning.learner.live().policers().prune(rte_rs::ticks());
         }
         if self.publisher.is_quiesced() {
             self.transit.open(&self.shared.interfaces.all(), now);

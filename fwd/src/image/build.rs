@@ -43,7 +43,7 @@ pub struct ImageParts<'a> {
     pub live: Arc<LiveState>,
     /// The registry of counter slots.
     pub slots: &'a mut CounterSlots,
-    /// The frequency of the workers' clock, for storm control.
+    /// The frequency of the workers' clock, for storm control and rate limits.
     pub ticks_per_second: u64,
 }
 
@@ -173,6 +173,8 @@ impl Image {
         let Builder { domains, exits, .. } = builder;
         let parent = previous.map_or_else(Weak::new, |image| Arc::downgrade(&image.source));
         let source = Source { tables: tables.clone(), exits, bridge_ports, waste, parent, changed };
+        let has_suppression = domains.fids.iter().any(|fid| fid.suppresses);
+        let has_rate_limits = domains.fids.iter().any(|fid| fid.has_rate_limits);
         Ok(Self {
             source: Arc::new(source),
             epoch: parts.epoch,
@@ -181,13 +183,16 @@ impl Image {
             live: builder.live,
             interfaces,
             absent,
-            has_suppression: domains.fids.iter().any(|fid| fid.suppresses),
+            has_suppression,
+            has_rate_limits,
+            has_burst_extras: has_suppression || has_rate_limits,
             fids: domains.fids.into(),
             bridge_ports: domains.bridge_ports.into(),
             has_switchover: !tables.switchovers.is_empty(),
-            has_flood_extras: flood::has_extras(tables),
+            has_flood_extras: has_rate_limits || flood::has_extras(tables),
             floods: domains.floods.into(),
             policies: domains.policies.into(),
+            policers: domains.policers.into(),
             peers,
             lags: builder.lags.images.into(),
             lag_members,
@@ -411,6 +416,9 @@ impl<'a> Builder<'a> {
         for fid in &*changed {
             self.is_changed[fid.index()] = true;
         }
-        self.domains.update(self.tables, changed, &self.exits)
+        let (registry, ticks_per_second) = (self.live.policers(), self.ticks_per_second);
+        self.domains.update(self.tables, changed, &self.exits, &|limit| {
+            registry.policer(limit, ticks_per_second)
+        })
     }
 }

@@ -1,17 +1,23 @@
 //! The arrays of the learning domains. An image copies those of the previous image and appends the changed domains.
 //! Replaced entries remain as waste until there is enough to justify a full re-encoding.
 
-use bridge_model::compile::{FidTable, OverLimit, Redirect, Tables};
+use std::sync::Arc;
+
+use bridge_model::compile::{FidTable, OverLimit, RateLimitTable, Redirect, Tables};
 use bridge_model::topology::MacPolicy;
 use bridge_model::types::{BridgePortId, Fid};
 
 use super::egress_map::EgressMap;
-use super::error::{ImageError, check_limit, index_u32};
+use super::error::{ImageError, check_limit, dangling, index_u32};
 use super::{BridgePortImage, BridgePortRange, FidImage, FidRules, Image, flood};
+use crate::policer::Policer;
 
 const MAX_BRIDGE_PORTS: usize = BridgePortId::MAX.0 as usize + 1;
 /// Spare capacity for a typical change, so that the arrays are copied only once.
 const SPARE_CAPACITY: usize = 256;
+
+/// Returns the policer that enforces a rate limit.
+type PolicerOf<'a> = &'a dyn Fn(&RateLimitTable) -> Arc<Policer>;
 
 /// The per-domain arrays of an [`Image`] under construction.
 pub(super) struct Domains {
@@ -19,6 +25,7 @@ pub(super) struct Domains {
     pub(super) rules: Vec<FidRules>,
     pub(super) bridge_ports: Vec<BridgePortImage>,
     pub(super) policies: Vec<MacPolicy>,
+    pub(super) policers: Vec<Option<Arc<Policer>>>,
     pub(super) floods: Vec<u32>,
     /// Number of unreferenced entries in `bridge_ports`.
     pub(super) waste: usize,
@@ -32,10 +39,10 @@ impl Domains {
             copy
         }
         let Some(image) = previous else {
-            let (fids, rules, policies, floods) = Default::default();
+            let (fids, rules, policies, policers, floods) = Default::default();
             // Index 0 holds an unused bridge port, which every lookup in an empty range resolves to.
             let bridge_ports = vec![BridgePortImage::UNUSED];
-            return Self { fids, rules, bridge_ports, policies, floods, waste: 0 };
+            return Self { fids, rules, bridge_ports, policies, policers, floods, waste: 0 };
         };
         let mut fids = copy(&image.fids);
         set_switchover(&mut fids, &image.source.tables, false);
@@ -44,6 +51,7 @@ impl Domains {
             rules: copy(&image.fid_rules),
             bridge_ports: copy(&image.bridge_ports[..image.source.bridge_ports]),
             policies: image.policies.to_vec(),
+            policers: image.policers.to_vec(),
             floods: copy(&image.floods),
             waste: image.source.waste,
         }
@@ -55,6 +63,7 @@ impl Domains {
         tables: &Tables,
         changed: &[Fid],
         exits: &EgressMap,
+        policer_of: PolicerOf<'_>,
     ) -> Result<(), ImageError> {
         let replaced = changed.iter().filter_map(|fid| self.fids.get(fid.index()));
         let mut replaced: Vec<BridgePortRange> = replaced.map(|fid| fid.bridge_ports).collect();
@@ -68,7 +77,7 @@ impl Domains {
             // The 4096 domains of a transparent bridge are identical and share their entries.
             self.fids[at] = match before {
                 Some((same, image)) if std::ptr::eq(same, fid) || same == fid => image,
-                _ => self.append(fid, exits)?,
+                _ => self.append(fid, exits, policer_of)?,
             };
             before = Some((fid, self.fids[at]));
             let redirects =
@@ -79,7 +88,12 @@ impl Domains {
         Ok(())
     }
 
-    fn append(&mut self, fid: &FidTable, exits: &EgressMap) -> Result<FidImage, ImageError> {
+    fn append(
+        &mut self,
+        fid: &FidTable,
+        exits: &EgressMap,
+        policer_of: PolicerOf<'_>,
+    ) -> Result<FidImage, ImageError> {
         if fid.bridge_ports.is_empty() {
             return Ok(FidImage::default());
         }
@@ -102,6 +116,13 @@ impl Domains {
                 image
             });
         }
+        for limit in &fid.rate_limits {
+            self.policers.resize(end, None);
+            let slot = self.policers.get_mut(first as usize + limit.bridge_port.index());
+            *slot
+                .ok_or_else(|| dangling(limit.object.to_string(), "member", limit.bridge_port))? =
+                Some(policer_of(limit));
+        }
         let mut group = None;
         if let Some(flood_group) = fid.flood_group {
             group = Some(index_u32("members", self.bridge_ports.len())?);
@@ -116,6 +137,7 @@ impl Domains {
             flood_count: lists.map(|list| list.count),
             drops_over_limit: over == OverLimit::Drop,
             suppresses: fid.suppress,
+            has_rate_limits: !fid.rate_limits.is_empty(),
             in_switchover: false,
             clamp_mtu: fid.tunnel_mtu.filter(|_| fid.clamp_mss).unwrap_or(0),
         })

@@ -33,7 +33,8 @@ impl Image {
         lines.extend(bridge_ports.numbers().map(|number| {
             let (bridge_port, policy) =
                 (self.bridge_port(bridge_ports, number), self.policy(bridge_ports, number));
-            format!("fid {fid} member {number}: {bridge_port:?} {policy:?}")
+            let policer = self.policer(bridge_ports.index(number));
+            format!("fid {fid} member {number}: {bridge_port:?} {policy:?} {policer:?}")
         }));
         for (first, count) in image.flood.into_iter().zip(image.flood_count) {
             let list = self.floods[first as usize..].iter().take(usize::from(count));

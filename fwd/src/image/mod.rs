@@ -24,6 +24,7 @@ mod lag;
 mod listing;
 mod mirror;
 mod peer;
+mod policers;
 mod rows;
 mod standby;
 mod underlay;
@@ -40,6 +41,7 @@ use wire::tunnel::Mark;
 use crate::counters::PortSlot;
 use crate::live::{Lease, LiveState};
 use crate::mac::{AgeTable, MacTable};
+use crate::policer::Policer;
 use crate::storm::StormImage;
 
 pub(crate) use bridge_port::{BridgePortImage, Push, WideBridgePort};
@@ -52,6 +54,7 @@ pub(crate) use underlay::{LinkImage, SourceImage, UnderlayImage, VniImage};
 
 /// The immutable forwarding tables that workers read.
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "each flag skips one feature")]
 pub struct Image {
     epoch: Epoch,
     source: Arc<build::Source>,
@@ -66,6 +69,8 @@ pub struct Image {
     /// MAC policies, indexed like `bridge_ports`, up to the last that is not [`MacPolicy::OPEN`]. Read only for sources
     /// without an entry on their ingress port.
     policies: Box<[MacPolicy]>,
+    /// Rate limits, indexed like `bridge_ports`, up to the last that has one.
+    policers: Box<[Option<Arc<Policer>>]>,
     /// Flood lists, as indices into `bridge_ports`.
     pub(crate) floods: Box<[u32]>,
     /// The far ends of tunnels, by [`PeerId`](bridge_model::types::PeerId), and then flood groups.
@@ -78,10 +83,14 @@ pub struct Image {
     transits: Box<[InterfaceImage]>,
     /// At least one bridge has ARP/ND suppression.
     pub(crate) has_suppression: bool,
+    /// At least one bridge port has a rate limit.
+    pub(crate) has_rate_limits: bool,
+    /// Either of the two flags above, so that a burst of a site with neither tests only one.
+    pub(crate) has_burst_extras: bool,
     /// At least one VLAN is in switchover.
     pub(crate) has_switchover: bool,
-    /// Whether flooding may need copies in addition to the flood list, because a VLAN is in switchover or the host has
-    /// a sibling gateway.
+    /// Whether flooding needs more than the flood list and storm control, because a VLAN is in switchover, the host has
+    /// a sibling gateway, or a bridge port has a rate limit.
     pub(crate) has_flood_extras: bool,
     /// The ingress tables of the underlay.
     pub(crate) underlay: UnderlayImage,
@@ -206,6 +215,7 @@ pub(crate) enum Flood {
 
 /// A learning domain as the packet path reads it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub(crate) struct FidImage {
     pub(crate) bridge_ports: BridgePortRange,
     /// The start offset in `floods` and the length of each flood list, indexed by [`Flood`].
@@ -215,6 +225,8 @@ pub(crate) struct FidImage {
     pub(crate) drops_over_limit: bool,
     /// ARP/ND suppression is on.
     pub(crate) suppresses: bool,
+    /// At least one bridge port has a rate limit.
+    pub(crate) has_rate_limits: bool,
     /// A VLAN linked to this domain is in switchover.
     pub(crate) in_switchover: bool,
     /// The MTU, in bytes, that the TCP MSS is clamped to on tunnels; 0 is off.

@@ -6,11 +6,12 @@ use super::control::Punt;
 use super::egress::{Delivery, Egress, Ingress, Outgoing};
 use super::lanes::{Lanes, fill};
 use super::lookup::{LearnSender, SlowLookup, select_arp_nd};
+use super::police::Policed;
 use super::rewrite::{rewrite_burst, rewrite_burst_for_lag};
 use super::scratch::{Action, Punted, Scratch};
 use super::{decap, failover, lookup, parse};
-use crate::frame::{BURST, FrameBurst, Io, Stage};
-use crate::image::{BridgePortImage, Image, InterfaceImage};
+use crate::frame::{BURST, Frame, FrameBurst, Io, Stage};
+use crate::image::{BridgePortImage, ClassEntry, Image, InterfaceImage};
 use crate::live::Lease;
 use crate::mac::{Burst, Kernel};
 use crate::pause::Pause;
@@ -36,24 +37,17 @@ impl<I: Io> Burst for BurstJob<'_, I> {
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
     fn run<K: Kernel>(self, kernel: K) -> Pause {
-        let Self { installed, learn, punt, egress, scratch, io, interface, frames, now } = self;
+        let Self { installed, learn, punt, egress, scratch, io, interface: id, frames, now } = self;
         let Installed { image, storm } = installed;
         let image: &Image = image;
-        let id = interface;
         let lease = egress.deadline.check_ingress(id, now);
         let interface = image.ingress(id, lease);
         let ports = [interface.untagged_port, interface.tagged_port];
         let ingress = Ingress { interface: id, ports, now };
 
-        fill(&mut scratch.actions, frames.len(), Action::FLOOD);
-        let class = if interface.has_underlay {
-            decap::classify(image, interface, frames, scratch, egress, &ingress)
-        } else {
-            parse::classify(image, interface, frames, scratch, &mut egress.counters)
-        };
+        let class = classify(image, interface, frames, scratch, egress, &ingress);
         if !scratch.punted.is_empty() {
-            let stage = PuntStage { punt, egress, io, interface, ingress };
-            stage.run(scratch, frames);
+            PuntStage { punt, egress, io, interface, ingress }.run(scratch, frames);
             if frames.is_empty() {
                 return Pause::NONE;
             }
@@ -71,9 +65,20 @@ impl<I: Io> Burst for BurstJob<'_, I> {
         io.stage_done(Stage::Classify);
 
         let all = Lanes::all(count);
-        let requests =
-            if image.has_suppression { select_arp_nd(frames, scratch) } else { Lanes::NONE };
-        let class = class.filter(|_| requests == Lanes::NONE);
+        let (mut class, mut requests, mut policed) = (class, Lanes::NONE, Policed::NONE);
+        if image.has_burst_extras {
+            if image.has_rate_limits {
+                policed = Policed::ingress(egress, image, (frames, scratch), &ingress);
+            }
+            if policed.excess == all {
+                io.release(frames);
+                return Pause::after_excess(interface, count);
+            }
+            if image.has_suppression {
+                requests = select_arp_nd(frames, scratch);
+            }
+            class = class.filter(|_| requests | policed.limited == Lanes::NONE);
+        }
         let (mut ready, mut counted) = (Lanes::NONE, Lanes::NONE);
         let single_target =
             lookup::lookup_burst(kernel, io, (image, interface), scratch, (class, count));
@@ -84,13 +89,7 @@ impl<I: Io> Burst for BurstJob<'_, I> {
                 egress.forward_burst(io, frames, &scratch.rx_metas, *to, &ingress);
                 return Pause::NONE;
             }
-            fill(&mut scratch.actions, count, Action::send(bridge_port));
-            if let Some((lag, longest)) = image.lag(to).zip(longest) {
-                ready = rewrite_burst_for_lag((lag, to), frames, scratch, longest);
-            }
-            if ready == Lanes::NONE {
-                scratch.bridge_ports.fill(count, to.wide().0);
-            }
+            ready = store_single_target(image, frames, scratch, (bridge_port, to), longest);
             all
         } else {
             let mut stage = SlowLookup::new(image, interface, storm, learn, egress, &ingress);
@@ -99,12 +98,17 @@ impl<I: Io> Burst for BurstJob<'_, I> {
             let known = stage.run(kernel, frames, scratch, (undecided, known), requests);
             io.stage_done(Stage::Lookup);
             let refused = stage.storm_dropped;
-            counted = egress.count_storm_drops(frames, scratch, refused, &ingress);
-            if counted == all {
-                io.release(frames);
-                return Pause::after_storm(interface, count);
+            if refused | policed.limited != Lanes::NONE {
+                counted = egress.count_storm_drops(frames, scratch, refused, &ingress);
+                if policed.limited != Lanes::NONE {
+                    counted = counted | policed.egress(egress, image, (frames, scratch), &ingress);
+                }
+                if counted == all {
+                    io.release(frames);
+                    return Pause::after_excess(interface, count);
+                }
             }
-            known | store_bridge_ports(image, scratch, all - known - refused)
+            (known | store_bridge_ports(image, scratch, all - known - refused)) - counted
         };
         if ready == Lanes::NONE && waiting != Lanes::NONE {
             let offloads = |port, egress_if| egress.offloads(io, port, egress_if);
@@ -115,6 +119,46 @@ impl<I: Io> Burst for BurstJob<'_, I> {
         }
         Pause::NONE
     }
+}
+
+/// Stage 1. Returns the class if all frames share one.
+#[inline(always)]
+#[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
+fn classify<F: Frame>(
+    image: &Image,
+    interface: &InterfaceImage,
+    frames: &mut FrameBurst<F>,
+    scratch: &mut Scratch,
+    egress: &mut Egress<F>,
+    ingress: &Ingress,
+) -> Option<ClassEntry> {
+    fill(&mut scratch.actions, frames.len(), Action::FLOOD);
+    if interface.has_underlay {
+        decap::classify(image, interface, frames, scratch, egress, ingress)
+    } else {
+        parse::classify(image, interface, frames, scratch, &mut egress.counters)
+    }
+}
+
+/// Stores the egress bridge port that all frames share. Rewrites them at once for a LAG, and returns those rewritten.
+#[inline(always)]
+#[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
+fn store_single_target<F: Frame>(
+    image: &Image,
+    frames: &mut [F],
+    scratch: &mut Scratch,
+    (bridge_port, to): (usize, &BridgePortImage),
+    longest: Option<usize>,
+) -> Lanes {
+    let (count, mut ready) = (frames.len().min(BURST), Lanes::NONE);
+    fill(&mut scratch.actions, count, Action::send(bridge_port));
+    if let Some((lag, longest)) = image.lag(to).zip(longest) {
+        ready = rewrite_burst_for_lag((lag, to), frames, scratch, longest);
+    }
+    if ready == Lanes::NONE {
+        scratch.bridge_ports.fill(count, to.wide().0);
+    }
+    ready
 }
 
 /// Stores the egress bridge port of each unicast frame among `lanes`, and returns those lanes.

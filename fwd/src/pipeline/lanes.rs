@@ -99,6 +99,12 @@ impl Lanes {
         Some(first)
     }
 
+    /// Iterates over the lanes in order.
+    #[inline(always)]
+    pub(super) fn indices(mut self) -> impl Iterator<Item = usize> + Clone {
+        std::iter::from_fn(move || self.pop())
+    }
+
     #[inline(always)]
     pub(super) const fn insert(&mut self, index: usize) {
         self.0 |= 1 << index;

@@ -20,6 +20,7 @@
 //! Beside the stages:
 //!
 //! * [`capture`]: captures and mirrors, which see a burst before stage 1 and after stage 5;
+//! * [`police`]: rate limits, before stage 3 and after stage 4;
 //! * [`failover`]: copies and samples of frames during a switchover or after a takeover;
 //! * [`tso`]: a separate entry point for frames with a pending offload;
 //! * [`scratch`] and [`lanes`]: the per-burst columns that the stages share, and vector loops over them.
@@ -37,6 +38,7 @@ mod failover;
 mod lanes;
 mod lookup;
 mod parse;
+mod police;
 mod rewrite;
 mod scratch;
 mod tso;

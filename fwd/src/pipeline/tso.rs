@@ -47,7 +47,8 @@ impl<F: Frame> Worker<F> {
             .bytes()
             .get(..wire_len)
             .and_then(|first| known_local_target(image, rx_interface, first));
-        let Some((Parsed { dst, class, rx_meta, .. }, to)) = route else { return Err(frame) };
+        let Some((parsed, to)) = route else { return Err(frame) };
+        let Parsed { dst, class, rx_meta, .. } = parsed;
         let ports = [rx_interface.untagged_port, rx_interface.tagged_port];
         let ingress = Ingress { interface, ports, now };
         let port = ingress.origin(rx_meta).port;
@@ -59,9 +60,15 @@ impl<F: Frame> Worker<F> {
         egress.counters.count_rx(port, 1, len as u64);
         if class.vid_counter != 0 {
             egress.counters.count_vid_rx(class.vid_counter, 1, len as u64);
+            if image.live.takeover_monitor.is_active() {
+                image.live.takeover_monitor.record_unicast(class.word.fid(), dst);
+            }
         }
-        if class.vid() != 0 && image.live.takeover_monitor.is_active() {
-            image.live.takeover_monitor.record_unicast(class.word.fid(), dst);
+        if image.has_rate_limits
+            && let Some((reason, origin)) = police(image, (&parsed, len), to, &ingress)
+        {
+            egress.drop(io, frame, reason, origin);
+            return Ok(());
         }
         egress.forward(io, frame, rx_meta, to, &ingress);
         Ok(())
@@ -81,6 +88,22 @@ impl<F: Frame> Worker<F> {
         self.egress.counters.count_rx(port, 1, frame.pkt_len() as u64);
         self.egress.drop(io, frame, reason, Origin { interface, port, now });
     }
+}
+
+/// Charges a frame of `len` bytes to both rate limits on its way. Returns the drop if it exceeds one.
+#[inline(never)]
+fn police(
+    image: &Image,
+    (parsed, len): (&Parsed, usize),
+    to: &BridgePortImage,
+    ingress: &Ingress,
+) -> Option<(DropReason, Origin)> {
+    let (origin, len) = (ingress.origin(parsed.rx_meta), len.saturating_sub(parsed.rx_meta.pop()));
+    if image.ingress_bucket(parsed).is_some_and(|bucket| !bucket.admit_one(ingress.now, len)) {
+        return Some((DropReason::RateLimitIngress, origin));
+    }
+    let is_excess = !image.admits_egress(to, len, ingress.now);
+    is_excess.then(|| (DropReason::RateLimitEgress, origin.for_egress(to)))
 }
 
 /// Returns the local bridge port that `segment` goes to, if it fits there and its source needs no learn event.

@@ -38,10 +38,15 @@ impl EgressTrace<'_, '_> {
         }
     }
 
+    /// Like [`copy`](Self::copy), for a bridged frame, to which the port's rate limit applies.
+    pub(super) fn bridged(&self, to: &BridgePortImage) -> Copy {
+        Copy { rate_limit: self.image.egress_bucket(to).map(|bucket| bucket.rate), ..self.copy(to) }
+    }
+
     fn over_lag(&self, lag: &LagImage, to: &BridgePortImage) -> Copy {
         let dropped = |reason| {
             let route = self.local_route(to);
-            Copy { port: to.port(), route, interface: None, frames: Err(reason) }
+            Copy { port: to.port(), route, interface: None, frames: Err(reason), rate_limit: None }
         };
         if self.mark.is_flooded() && self.now >= lag.floods_until(to) {
             return dropped(DropReason::TrunkStandby);
@@ -73,6 +78,7 @@ impl EgressTrace<'_, '_> {
             route: self.local_route(to),
             interface: Some(to.interface()),
             frames,
+            rate_limit: None,
         }
     }
 
@@ -81,7 +87,13 @@ impl EgressTrace<'_, '_> {
         let route = Route::Tunnel { peer: PeerId(u16::try_from(peer).unwrap_or(u16::MAX)), vni };
         let wrapped = self.encapsulate(to);
         let interface = wrapped.as_ref().ok().map(|wrapped| wrapped.interface);
-        Copy { port: to.port(), route, interface, frames: wrapped.map(|wrapped| wrapped.frames) }
+        Copy {
+            port: to.port(),
+            route,
+            interface,
+            frames: wrapped.map(|wrapped| wrapped.frames),
+            rate_limit: None,
+        }
     }
 
     fn encapsulate(&self, to: &BridgePortImage) -> Result<Encapsulated, DropReason> {

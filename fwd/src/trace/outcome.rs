@@ -2,6 +2,7 @@
 
 use bridge_model::catalog::reason::{DropReason, PuntReason};
 use bridge_model::compile::ReservedAction;
+use bridge_model::text::BitRate;
 use bridge_model::types::{BridgePortId, Fid, InterfaceId, MacAddr, PeerId, UnderlayId};
 
 use crate::counters::PortSlot;
@@ -54,6 +55,8 @@ pub enum Step {
     },
     /// The lease of the ingress trunk has expired.
     LeaseExpired,
+    /// The frame is charged to the ingress limit of its VLAN link or access port.
+    RateLimit(BitRate),
     /// The source is looked up.
     Source {
         mac: MacAddr,
@@ -132,6 +135,8 @@ pub struct Copy {
     pub interface: Option<InterfaceId>,
     /// The frame or tunnel fragments as they would be on the wire, or the drop reason.
     pub frames: Result<Vec<Vec<u8>>, DropReason>,
+    /// The egress limit that the copy is charged to.
+    pub rate_limit: Option<BitRate>,
 }
 
 /// The egress route of a copy.

@@ -24,7 +24,9 @@ fn frames() -> u64 {
 
 /// Returns a single-host topology or, with `spans`, one whose bridges span hosts.
 fn any_topology(random: &mut Random, seed: u64, spans: bool) -> Topology {
-    if spans { overlay::topology(random, seed) } else { generate::topology(random, seed) }
+    let topology =
+        if spans { overlay::topology(random, seed) } else { generate::topology(random, seed) };
+    generate::with_rate_limits(topology, seed >> 12)
 }
 
 /// Pre-generates frames to draw from, since generating costs more than forwarding.

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bridge_model::catalog::reason::PuntReason;
 use bridge_model::compile::Scope;
+use bridge_model::topology::Topology;
 use bridge_model::types::{InterfaceId, Name};
 use fwd::mac::Isa;
 use fwd::{BURST, PUNT_LEN};
@@ -55,7 +56,7 @@ fn interface(random: &mut Random) -> InterfaceId {
 
 fn run_random_frames(seed: u64, isa: Isa, steps: usize) {
     let mut random = Random::new(seed);
-    let topology = generate::topology(&mut random, seed);
+    let topology = generate::with_rate_limits(generate::topology(&mut random, seed), seed);
     let view = generate::random_view(&mut random);
     let mut oracle = Oracle::new(topology.clone(), view.clone());
     let mut bench = Bench::new(topology, view, isa);
@@ -72,7 +73,8 @@ fn run_random_frames(seed: u64, isa: Isa, steps: usize) {
                 bench.flush(&scope, now);
             }
             1 => {
-                let topology = generate::topology(&mut random, seed);
+                let topology =
+                    generate::with_rate_limits(generate::topology(&mut random, seed), seed);
                 let view = generate::random_view(&mut random);
                 oracle.tick(now);
                 oracle.reconfigure(topology.clone(), view.clone());
@@ -161,11 +163,19 @@ pub(crate) fn is_uniform_unicast_burst(frames: &[Vec<u8>], outcomes: &[Outcome])
         && outcomes.iter().all(|outcome| outcome.copies().len() == 1)
 }
 
+/// Whether the last frame may have been flooded to a port with an egress rate limit. The pipeline charges the known
+/// unicast of a burst first, so it matches the oracle only if such a frame ends the burst.
+pub(crate) fn ends_with_limited_flood(topology: &Topology, oracle: &Oracle) -> bool {
+    let ports = topology.access_ports.values().map(|port| port.rate_limit);
+    let mut limits = ports.chain(topology.vlan_links.values().map(|link| link.rate_limit));
+    limits.any(|limit| limit.egress.is_some()) && oracle.has_flooded()
+}
+
 /// Compares bursts on one interface with the oracle. A burst ends at a new MAC, which is learned only after the burst.
 /// Returns the number of full bursts of identical unicast frames.
 fn run_random_bursts(seed: u64, isa: Isa) -> usize {
     let mut random = Random::new(seed ^ 0xb0_5757);
-    let topology = generate::topology(&mut random, seed);
+    let topology = generate::with_rate_limits(generate::topology(&mut random, seed), seed);
     let view = generate::random_view(&mut random);
     let mut oracle = Oracle::new(topology.clone(), view.clone());
     let mut bench = Bench::new(topology, view, isa);
@@ -190,7 +200,10 @@ fn run_random_bursts(seed: u64, isa: Isa) -> usize {
             outcomes.push(oracle.frame(now, interface, &frame));
             frames.push(frame);
             let learned = oracle.learned();
-            if learned.len() != known.len() || limited && learned != known {
+            if learned.len() != known.len()
+                || limited && learned != known
+                || ends_with_limited_flood(&bench.topology, &oracle)
+            {
                 break;
             }
         }

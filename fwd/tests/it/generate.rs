@@ -5,8 +5,8 @@ use bridge_model::compile::{
 };
 use bridge_model::topology::{
     AccessPort, AdminState, Binding, Bridge, GatewayBridge, Host, LinkKey, MacPolicy, NativeEgress,
-    RedundancyMode, ReservedPolicy, Seed, StaticKey, StaticMac, Topology, TrunkPort, VlanLink,
-    VlanSet,
+    RateLimit, RedundancyMode, ReservedPolicy, Seed, StaticKey, StaticMac, Topology, TrunkPort,
+    VlanLink, VlanSet,
 };
 use bridge_model::types::{IndividualMac, MacAddr, Name, Tpid, VlanId};
 
@@ -99,6 +99,20 @@ pub(crate) fn topology(random: &mut Random, seed: u64) -> Topology {
     }
 }
 
+/// Gives some access ports and VLAN links rate limits that random traffic exceeds, if `seed` is odd. Only tests that
+/// compare with the oracle or count frames want them.
+pub(crate) fn with_rate_limits(mut topology: Topology, seed: u64) -> Topology {
+    if seed.is_multiple_of(2) {
+        return topology;
+    }
+    let mut random = Random::new(seed ^ 0x4a7e);
+    let mut rate = || random.one_in(3).then(|| random.pick(&["1k", "8k", "1M"]).parse().unwrap());
+    let mut limit = || RateLimit { ingress: rate(), egress: rate() };
+    topology.access_ports.update_all(|port| port.rate_limit = limit());
+    topology.vlan_links.update_all(|link| link.rate_limit = limit());
+    topology
+}
+
 fn attempt(random: &mut Random, seed: u64) -> Topology {
     let mut topology = Topology::default();
     topology.hosts.insert(host(), Host::new(host()));
@@ -189,7 +203,7 @@ fn links(random: &mut Random, topology: &mut Topology) {
                     && (other.inner_vid.is_none() || inner_vid.is_none() || *other == key)
             });
             if !taken {
-                let link = VlanLink { key: key.clone(), bridge: bridge.clone(), join: true };
+                let link = VlanLink { join: true, ..VlanLink::new(key.clone(), bridge.clone()) };
                 topology.vlan_links.insert(key, link);
             }
         }

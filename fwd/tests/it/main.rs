@@ -22,6 +22,7 @@ mod leases;
 mod mac_sync;
 mod offloaded;
 mod overlay;
+mod policing;
 mod port_modes;
 mod publication;
 mod random;

@@ -29,7 +29,8 @@ use oracle::{Notice, Oracle, Outcome};
 
 use crate::bench::Bench;
 use crate::differential::{
-    cases, check_burst, check_punts, expected, is_uniform_unicast_burst, next_frame, scope,
+    cases, check_burst, check_punts, ends_with_limited_flood, expected, is_uniform_unicast_burst,
+    next_frame, scope,
 };
 use crate::generate::{self, INTERFACES, end_host, name, vid};
 use crate::random::Random;
@@ -76,7 +77,7 @@ struct Pair {
 
 impl Pair {
     fn new(random: &mut Random, seed: u64, isa: Isa) -> Self {
-        let topology = topology(random, seed);
+        let topology = generate::with_rate_limits(topology(random, seed), seed);
         let mut pair = Self::of(topology, generate::random_view(random), isa);
         for (number, next_hop) in (0_u64..).zip(REMOTES.iter().chain(&ROUTERS)) {
             if !random.one_in(6) {
@@ -200,7 +201,8 @@ impl Pair {
             }
             1 => {
                 view.interfaces = generate::random_view(random).interfaces;
-                self.reconfigure(self::topology(random, seed), view);
+                let topology = generate::with_rate_limits(self::topology(random, seed), seed);
+                self.reconfigure(topology, view);
             }
             2 => {
                 view.interfaces = generate::random_view(random).interfaces;
@@ -483,7 +485,10 @@ fn run_random_bursts(seed: u64, isa: Isa) -> usize {
             outcomes.push(pair.oracle.frame(pair.now, interface, &frame));
             frames.push(frame);
             let learned = pair.oracle.learned();
-            if learned.len() != known.len() || limited && learned != known {
+            if learned.len() != known.len()
+                || limited && learned != known
+                || ends_with_limited_flood(&pair.bench.topology, &pair.oracle)
+            {
                 break;
             }
         }

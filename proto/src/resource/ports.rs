@@ -14,7 +14,7 @@ use bridge_model::types::{MacAddr, Name, Tpid, VlanId};
 
 use super::mac_policy::PolicyFields;
 use super::mirror::mirror;
-use super::{admin, admin_state, ranges, raw, text};
+use super::{admin, admin_state, ranges, rate_limit, raw, text};
 use crate::failure::BadField;
 use crate::field::{bad, mac, name, optional_name, optional_vid, vid};
 use crate::v1;
@@ -130,6 +130,7 @@ impl From<&AccessPort> for v1::AccessPort {
             flood_unknown_unicast: policy.flood_unknown_unicast,
             static_macs_only: policy.static_macs_only,
             storm_control: storm_control(port.storm_control),
+            rate_limit: rate_limit::write(port.rate_limit),
             bpdu_guard: port.bpdu_guard,
             loop_probes: (!port.loop_probes).then_some(false),
             mirror_to: text(port.mirror.to.as_ref()),
@@ -366,6 +367,7 @@ pub fn access_port(path: &str, id: Name, port: &v1::AccessPort) -> Read<AccessPo
         .read(),
         mac_limit: mac_limit(&at("mac_limit"), port.mac_limit.as_ref())?,
         storm_control,
+        rate_limit: rate_limit::read(path, port.rate_limit)?,
         bpdu_guard: port.bpdu_guard,
         loop_probes: port.loop_probes.unwrap_or(true),
         mirror: mirror(path, &port.mirror_to, port.mirror_direction)?,

@@ -370,6 +370,8 @@ fn each_bad_field_of_a_link_an_access_port_or_a_gateway_bridge_is_named_with_its
     link(|x| x.inner_vid = Some(5000), "inner_vid");
     link(|x| x.bridge = "a b".into(), "bridge");
     link(|x| x.gateway_bridge.clear(), "gateway_bridge");
+    link(|x| x.rate_limit.get_or_insert_default().ingress = Some(0), "rate_limit.ingress");
+    access(|x| x.rate_limit.get_or_insert_default().egress = Some(u64::MAX), "rate_limit.egress");
     access(|x| x.bridge.clear(), "bridge");
     access(|x| x.interface = "a/b".into(), "interface");
     let per_vlan = |x: &mut v1::AccessPort| {

@@ -6,6 +6,7 @@ use super::bridge_ports::BridgePort;
 use super::ports::MacLimit;
 use super::standby::Standby;
 use super::underlay::FloodGroup;
+use crate::topology::{ObjectRef, RateLimit};
 use crate::types::{BridgePortId, Name};
 
 /// A learning domain.
@@ -41,6 +42,18 @@ pub struct FidTable {
     pub is_transit: bool,
     /// The precomputed replacements for bridge ports, which take effect only in a fail-over.
     pub standby: Vec<Standby>,
+    /// The bridge ports that have a rate limit.
+    pub rate_limits: Vec<RateLimitTable>,
+}
+
+/// The rate limit of a bridge port. It applies to frames that arrive or leave by a local port and not by a tunnel, so a
+/// [`Standby`] entry needs none of its own.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RateLimitTable {
+    pub bridge_port: BridgePortId,
+    /// The access port or VLAN link. All bridge ports of one object share its token buckets.
+    pub object: ObjectRef,
+    pub limit: RateLimit,
 }
 
 impl FidTable {

@@ -18,7 +18,7 @@ pub use bridge_ports::{BridgePort, BridgePortRoute, PushTags, Redirect, TUNNEL_G
 pub use compiled::{Compiled, StaticMacs};
 pub use error::CompileError;
 pub use interfaces::{Class, InterfaceTable, TaggedClasses, TransitClasses, VidClasses};
-pub use learning_domains::FidTable;
+pub use learning_domains::{FidTable, RateLimitTable};
 pub(super) use loop_probes::BridgePorts;
 pub use loop_probes::{NameHash, ProbedBridgePort, ProbedPort, probe_source};
 pub use notes::{Hosts, Note, TransitGap, TransitGaps};

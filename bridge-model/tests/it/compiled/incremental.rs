@@ -83,8 +83,10 @@ impl Dice {
                     vid: self.vid(),
                     inner_vid: Some(self.vid()),
                 };
-                site.vlan_links
-                    .insert(key.clone(), VlanLink { key, bridge: self.name(&BRIDGES), join: true });
+                site.vlan_links.insert(
+                    key.clone(),
+                    VlanLink { join: true, ..VlanLink::new(key, self.name(&BRIDGES)) },
+                );
             }
         }
     }

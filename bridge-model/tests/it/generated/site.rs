@@ -3,8 +3,8 @@
 use bridge_model::compile::{MacLimit, OverLimit, StormLimits, StormRate};
 use bridge_model::topology::{
     AccessPort, AdminState, Ageing, Binding, Bridge, GatewayBridge, LinkKey, MacPolicy,
-    NativeEgress, RedundancyMode, ReservedPolicy, Seed, StaticKey, StaticMac, StormControl,
-    Topology, TrunkPort, VlanLink, VlanSet,
+    NativeEgress, RateLimit, RedundancyMode, ReservedPolicy, Seed, StaticKey, StaticMac,
+    StormControl, Topology, TrunkPort, VlanLink, VlanSet,
 };
 use bridge_model::types::{IndividualMac, MacAddr, Tpid, VlanId, Vni};
 use proptest::prelude::*;
@@ -63,6 +63,14 @@ fn storm() -> BoxedStrategy<StormControl> {
         };
     let both = (limits(), limits()).prop_map(|(port, per_vlan)| StormControl { port, per_vlan });
     prop::option::weighted(0.5, both).prop_map(Option::unwrap_or_default).boxed()
+}
+
+/// Generates rate limits whose buckets hold from one to a few dozen short frames.
+fn rate_limit() -> BoxedStrategy<RateLimit> {
+    let rate = select(vec!["1k", "8k", "100k"]).prop_map(|text| text.parse().unwrap());
+    (prop::option::weighted(0.1, rate.clone()), prop::option::weighted(0.1, rate))
+        .prop_map(|(ingress, egress)| RateLimit { ingress, egress })
+        .boxed()
 }
 
 /// Generates a port binding. It is usually to the interface with index `home`, is on host `h` in `here` cases out of
@@ -152,13 +160,16 @@ fn trunk(index: usize) -> impl Strategy<Value = TrunkPort> {
 fn access(index: usize) -> impl Strategy<Value = AccessPort> {
     // The last two access ports are usually on other hosts.
     let binding = if index < 4 { binding(index + 1, 8) } else { binding(1, 1) };
-    (0..3_usize, binding, admin(), mac_limit(), storm(), mac_policy()).prop_map(
-        move |(bridge, binding, admin, mac_limit, storm_control, mac_policy)| AccessPort {
-            mac_policy,
-            admin,
-            mac_limit,
-            storm_control: StormControl { per_vlan: StormLimits::default(), ..storm_control },
-            ..AccessPort::new(name(&format!("p{index}")), name(&format!("b{bridge}")), binding)
+    (0..3_usize, binding, admin(), mac_limit(), storm(), mac_policy(), rate_limit()).prop_map(
+        move |(bridge, binding, admin, mac_limit, storm_control, mac_policy, rate_limit)| {
+            AccessPort {
+                rate_limit,
+                mac_policy,
+                admin,
+                mac_limit,
+                storm_control: StormControl { per_vlan: StormLimits::default(), ..storm_control },
+                ..AccessPort::new(name(&format!("p{index}")), name(&format!("b{bridge}")), binding)
+            }
         },
     )
 }
@@ -166,11 +177,14 @@ fn access(index: usize) -> impl Strategy<Value = AccessPort> {
 fn link() -> impl Strategy<Value = VlanLink> {
     let inner = prop::option::weighted(0.15, vid());
     let gateway = prop_oneof![3 => Just(0_usize), 1 => Just(1)];
-    (gateway, vid(), inner, 0..3_usize).prop_map(|(gateway, vid, inner_vid, bridge)| VlanLink {
-        key: LinkKey { gateway_bridge: name(&format!("g{gateway}")), vid, inner_vid },
-        bridge: name(&format!("b{bridge}")),
-        join: true,
-    })
+    (gateway, vid(), inner, 0..3_usize, rate_limit()).prop_map(
+        |(gateway, vid, inner_vid, bridge, rate_limit)| VlanLink {
+            key: LinkKey { gateway_bridge: name(&format!("g{gateway}")), vid, inner_vid },
+            bridge: name(&format!("b{bridge}")),
+            join: true,
+            rate_limit,
+        },
+    )
 }
 
 fn end_host_mac() -> impl Strategy<Value = IndividualMac> {

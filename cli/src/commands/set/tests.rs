@@ -132,11 +132,16 @@ fn describe_output_round_trips_through_set() {
             "lag: b, allowed: [10, 20-30], native: 10, nativeEgress: untagged, tpid: 0x88a8, bpduGuard: true, rootGuard: true, \
              stormControl: {broadcast: 500, multicast: unlimited, perVlan: {broadcast: 50}}",
         ),
-        ("vlanLinks", "gatewayBridge: gw, vid: 10, innerVid: 7, bridge: web", "join: true"),
+        (
+            "vlanLinks",
+            "gatewayBridge: gw, vid: 10, innerVid: 7, bridge: web",
+            "join: true, rateLimit: 2.5G",
+        ),
         (
             "accessPorts",
             "name: p, bridge: web",
-            "host: h, interface: vm1, learning: false, floodUnknownUnicast: false, staticMacsOnly: true",
+            "host: h, interface: vm1, learning: false, floodUnknownUnicast: false, staticMacsOnly: true, \
+             rateLimit: {egress: 1544k}",
         ),
         ("staticMacs", "bridge: web, mac: 52-54-00-00-00-01, port: t", "vid: 10, innerVid: 7"),
         (

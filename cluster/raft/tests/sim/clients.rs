@@ -37,9 +37,8 @@ fn key(vid: u16) -> LinkKey {
 }
 
 fn action(operation: &Request) -> Action {
-    let link = |vid: u16, bridge: &str| {
-        Object::VlanLink(VlanLink { key: key(vid), bridge: bridge.parse().unwrap(), join: false })
-    };
+    let link =
+        |vid: u16, bridge: &str| Object::VlanLink(VlanLink::new(key(vid), bridge.parse().unwrap()));
     let edit = match operation {
         Request::Create { vid, bridge } => Edit::Put(link(*vid, bridge), Presence::Absent),
         Request::Move { vid, bridge } => Edit::Put(link(*vid, bridge), Presence::Present),

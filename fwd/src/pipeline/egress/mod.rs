@@ -327,10 +327,27 @@ impl<F: Frame> Egress<F> {
         }
     }
 
-    /// Sends a copy to each bridge port of the flood list that split horizon and egress storm control allow. The last
-    /// port gets the original.
-    #[inline(never)]
+    /// Sends a copy to each bridge port of the flood list that split horizon, egress storm control and rate limits
+    /// allow. The last port gets the original.
+    #[inline]
     pub(super) fn flood<I: Io<Frame = F>>(
+        &mut self,
+        io: &mut I,
+        (image, storm): (&Image, &mut StormBuckets),
+        frame: F,
+        parsed: &Parsed,
+        ingress: &Ingress,
+    ) {
+        if image.has_flood_extras {
+            self.flood_to_list::<I, true>(io, (image, storm), frame, parsed, ingress);
+        } else {
+            self.flood_to_list::<I, false>(io, (image, storm), frame, parsed, ingress);
+        }
+    }
+
+    /// Compiled twice, so that a site without [extras](Image::has_flood_extras) tests for none of them per copy.
+    #[inline(never)]
+    fn flood_to_list<I: Io<Frame = F>, const EXTRAS: bool>(
         &mut self,
         io: &mut I,
         (image, storm): (&Image, &mut StormBuckets),
@@ -340,11 +357,17 @@ impl<F: Frame> Egress<F> {
     ) {
         let rx_meta = parsed.rx_meta;
         let kind = (StormDirection::Out, StormKind::of(parsed));
-        let mut admits = |to: &BridgePortImage| {
+        let len = frame.pkt_len().saturating_sub(rx_meta.pop());
+        let mut refusal = |counters: &mut CounterWriter, to: &BridgePortImage| {
             let (limits, vid) = (image.storm_out(to), to.vid());
-            limits == 0 || storm.admit(&image.storms, limits, kind, vid, ingress.now)
+            if limits != 0 && !storm.admit(&image.storms, limits, kind, vid, ingress.now) {
+                counters.count_storm_drops(StormDirection::Out, to.vid_counter(), 1);
+                return Some(DropReason::StormEgress);
+            }
+            (EXTRAS && !image.admits_egress(to, len, ingress.now))
+                .then_some(DropReason::RateLimitEgress)
         };
-        if image.has_flood_extras {
+        if EXTRAS {
             self.flood_extras(io, (image, ingress), &frame, parsed);
         }
         if let Some(period) = image.live.takeover_monitor.period() {
@@ -362,30 +385,19 @@ impl<F: Frame> Egress<F> {
         let mut pending = None;
         for bridge_port in image.flood_targets(*class, parsed.flood_list()) {
             let Some(to) = pending.replace(bridge_port) else { continue };
-            if admits(to) {
+            if let Some(reason) = refusal(&mut self.counters, to) {
+                self.counters.count_copies(1);
+                self.count_drop(&frame, reason, ingress.origin(rx_meta).for_egress(to));
+            } else {
                 out.to = to;
                 self.forward_copy(io, &frame, &mut out);
-            } else {
-                self.counters.count_copies(1);
-                self.counters.count_storm_drops(StormDirection::Out, to.vid_counter(), 1);
-                self.count_drop(
-                    &frame,
-                    DropReason::StormEgress,
-                    ingress.origin(rx_meta).for_egress(to),
-                );
             }
         }
         let Some(to) = pending else {
             return self.drop(io, frame, image.no_flood_reason(*class), ingress.origin(rx_meta));
         };
-        if !admits(to) {
-            self.counters.count_storm_drops(StormDirection::Out, to.vid_counter(), 1);
-            return self.drop(
-                io,
-                frame,
-                DropReason::StormEgress,
-                ingress.origin(rx_meta).for_egress(to),
-            );
+        if let Some(reason) = refusal(&mut self.counters, to) {
+            return self.drop(io, frame, reason, ingress.origin(rx_meta).for_egress(to));
         }
         out.to = to;
         self.forward_slow(io, frame, &out);

@@ -67,7 +67,7 @@ impl Parsed {
 impl<F: Frame> Egress<F> {
     /// Sends the extra copies of a flooded frame that its flood list does not cover: to the protocol thread during a
     /// switchover, and to sibling gateways.
-    #[cold]
+    #[inline(never)]
     pub(super) fn flood_extras<I: Io<Frame = F>>(
         &mut self,
         io: &mut I,

@@ -125,6 +125,10 @@ impl<F: Frame> Worker<F> {
         let reason = match to {
             Destination::BridgePort(index) => {
                 let to = image.bridge_ports.get(index).unwrap_or(&BridgePortImage::UNUSED);
+                if !image.admits_egress(to, frame.pkt_len(), self.now) {
+                    let reason = DropReason::RateLimitEgress;
+                    return self.egress.drop(io, frame, reason, origin.for_egress(to));
+                }
                 let (class, ingress) = (&class, &ingress);
                 let out = Outgoing {
                     image,

@@ -2,6 +2,7 @@
 
 mod mac_policies;
 mod planned_port;
+mod rate_limits;
 mod standby;
 mod vnis;
 
@@ -255,7 +256,7 @@ fn fid_table(
         policy: MacPolicy::OPEN,
     };
     let mut bridge_ports = vec![unused];
-    let (mut flood, mut standby) = (Vec::new(), Vec::new());
+    let (mut flood, mut standby, mut rate_limits) = (Vec::new(), Vec::new(), Vec::new());
     let mut tunnel_mtu: Option<u16> = None;
     for (port_key, planned) in planned {
         let number = numbering.bridge_port_id(domain, port_key);
@@ -271,6 +272,9 @@ fn fid_table(
             tunnel_mtu = tunnel_mtu.into_iter().chain(mtu).min();
         }
         standby.extend(planned.standby(bridge_port, numbering));
+        if bridge.is_some() {
+            rate_limits.extend(rate_limits::table(local.topology, port_key, bridge_port));
+        }
         if planned.is_flooded_to {
             flood.push(bridge_port);
         }
@@ -287,5 +291,6 @@ fn fid_table(
         clamp_mss: bridge.is_some_and(|bridge| bridge.mss_clamp),
         is_transit: matches!(domain, Domain::Transit(..)),
         standby,
+        rate_limits,
     }
 }

@@ -98,7 +98,8 @@ tunnels: [{name: far, zone: dc, remote: 192.0.2.9, bridges: [web]}]
         let mut site = parse("test", base).unwrap();
         for vid in VlanId::all().take(count - 4) {
             let key = LinkKey { gateway_bridge: name("gw"), vid, inner_vid: None };
-            site.vlan_links.insert(key.clone(), VlanLink { key, bridge: name("web"), join: true });
+            site.vlan_links
+                .insert(key.clone(), VlanLink { join: true, ..VlanLink::new(key, name("web")) });
         }
         site
     };

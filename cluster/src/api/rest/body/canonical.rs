@@ -2,7 +2,7 @@
 //! keeps its meaning.
 
 use bridge_model::text::{
-    AllowedVlans, BareNumber, Quoted, is_keyword, parse_bool, parse_duration, parse_number,
+    AllowedVlans, BareNumber, BitRate, Quoted, is_keyword, parse_bool, parse_duration, parse_number,
 };
 use bridge_model::topology::VlanSet;
 use bridge_model::types::Tpid;
@@ -14,6 +14,7 @@ use serde_json::{Map, Value, json};
 use super::{OBJECTS_MAX, too_many_objects, unknown};
 
 const TRUNK: &str = "sluice.v1.Trunk";
+const RATE_LIMIT: &str = "sluice.v1.RateLimit";
 const STORM_CONTROL: &str = "sluice.v1.StormControl";
 const STORM_RATE: &str = "sluice.v1.StormRate";
 
@@ -41,6 +42,9 @@ impl Canonical {
         };
         if name == TRUNK {
             self.trunk(entries, path)?;
+        }
+        if name == RATE_LIMIT {
+            bit_rates(entries, path)?;
         }
         let fields = messages::fields(name);
         for (key, value) in entries {
@@ -120,6 +124,24 @@ fn vlan_list(value: &Value) -> Option<String> {
     (!items.is_empty()).then_some(list)
 }
 
+/// Rewrites the rates of a rate limit that are words or have a unit, such as `100M`.
+fn bit_rates(limit: &mut Map<String, Value>, path: &str) -> Result<(), BadField> {
+    for key in ["ingress", "egress"] {
+        let Some(value) = limit.get_mut(key) else { continue };
+        let Some(text) = value.as_str().filter(|text| parse_number(text).is_none()) else {
+            continue;
+        };
+        *value = if is_keyword(text, "unlimited") {
+            Value::Null
+        } else {
+            let rate =
+                text.parse::<BitRate>().map_err(|why| bad(&format!("{path}.{key}"), &why))?;
+            rate.bits_per_second().into()
+        };
+    }
+    Ok(())
+}
+
 /// Expands a scalar shorthand to the message that it stands for.
 fn shorthand(message: &str, value: &Value) -> Option<Value> {
     let text = text_of(value)?;
@@ -128,6 +150,7 @@ fn shorthand(message: &str, value: &Value) -> Option<Value> {
         STORM_CONTROL if is_keyword(&text, "unlimited") => Some(json!({
             "broadcast": unlimited(), "multicast": unlimited(), "unknownUnicast": unlimited(),
         })),
+        RATE_LIMIT => Some(json!({ "ingress": value, "egress": value })),
         STORM_RATE if is_keyword(&text, "unlimited") => Some(unlimited()),
         STORM_RATE => Some(json!({ "framesPerSecond": parse_number(&text)? })),
         _ => None,

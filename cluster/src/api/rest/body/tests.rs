@@ -40,6 +40,16 @@ fn site_file_notation_parses_like_proto3_json() {
         ("trunk", json!({ "allowed": [] }), json!({})),
         ("trunk", json!({ "tpid": "88a8" }), json!({ "tpid": 0x88a8 })),
         (
+            "vlanLink",
+            json!({ "rateLimit": "64 kbit/s" }),
+            json!({ "rateLimit": { "ingress": "64000", "egress": 64_000 } }),
+        ),
+        (
+            "accessPort",
+            json!({ "rateLimit": { "ingress": "2.5G", "egress": "unlimited" } }),
+            json!({ "rateLimit": { "ingress": "2500000000" } }),
+        ),
+        (
             "accessPort",
             json!({ "stormControl": { "broadcast": 5, "multicast": "unlimited" } }),
             json!({ "stormControl": { "broadcast": { "framesPerSecond": 5 }, "multicast": unlimited } }),

@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use bridge_model::catalog::reason::{DropReason, Stage};
 use bridge_model::compile::{Domain, PeerTable, ReservedAction};
+use bridge_model::text::BitRate;
 use bridge_model::topology::{Kind, LinkKey};
 use bridge_model::types::{Fid, MacAddr};
 use fwd::counters::{PortSlot, Snapshot};
@@ -115,6 +116,10 @@ fn stage(context: &TraceContext<'_>, step: &Step) -> v1::TraceStep {
         }
         Step::Classified { fid, popped, .. } => line("classify", class(context, *fid, *popped)),
         Step::LeaseExpired => line("lease", "this host's lease for the trunk has expired"),
+        Step::RateLimit(limit) => line(
+            "limit",
+            rate_limit(context, *limit, context.trace.port, DropReason::RateLimitIngress),
+        ),
         Step::Source { mac, entry, learning } => {
             line("learn", format!("{mac} {}", source(context, *entry, *learning)))
         }
@@ -220,6 +225,21 @@ fn storm_warning(context: &TraceContext<'_>, port: PortSlot, reason: DropReason)
     (rate > 0.0).then(|| format!("{reason} drops {rate:.0} such frames a second now"))
 }
 
+/// Names a rate limit on the frame's way, and says if `port` is dropping frames for `reason`.
+fn rate_limit(
+    context: &TraceContext<'_>,
+    limit: BitRate,
+    port: PortSlot,
+    reason: DropReason,
+) -> String {
+    let mut text = format!("rate limit of {limit}");
+    let rate = rate(context, port, reason).ceil();
+    if rate > 0.0 {
+        _ = write!(text, "; the port drops {rate:.0} frames a second as {reason} now");
+    }
+    text
+}
+
 fn flooded_to(context: &TraceContext<'_>) -> Option<MacAddr> {
     context.trace.steps.iter().find_map(|step| match step {
         Step::Floods { destination } => Some(*destination),
@@ -299,6 +319,13 @@ fn format_copy(context: &TraceContext<'_>, copy: &Copy) -> v1::TraceCopy {
     let storm = is_flooded.then(|| storm_warning(context, copy.port, DropReason::StormEgress));
     if let Some(warning) = storm.flatten() {
         _ = write!(path, " ({warning})");
+    }
+    if let Some(limit) = copy.rate_limit {
+        _ = write!(
+            path,
+            " ({})",
+            rate_limit(context, limit, copy.port, DropReason::RateLimitEgress)
+        );
     }
     v1::TraceCopy {
         kind: kind.into(),

@@ -1,0 +1,38 @@
+//! Finds the token bucket of a rate limit that applies to a frame.
+
+use std::ptr;
+
+use super::{BridgePortImage, Image};
+use crate::pipeline::Parsed;
+use crate::policer::{Policer, RateBucket};
+
+impl Image {
+    #[inline]
+    pub(super) fn policer(&self, bridge_port: usize) -> Option<&Policer> {
+        self.policers.get(bridge_port)?.as_deref()
+    }
+
+    /// Returns the bucket that an arriving frame is charged to. A decapsulated frame has none: the host that received
+    /// it from the VLAN or port has charged it.
+    #[inline]
+    pub(crate) fn ingress_bucket(&self, parsed: &Parsed) -> Option<&RateBucket> {
+        let class = &parsed.class;
+        let policer = self.policer(class.bridge_ports.index(class.word.bridge_port()))?;
+        policer.ingress.as_ref().filter(|_| !parsed.rx_meta.has_own_port())
+    }
+
+    /// Returns the bucket that frames to `to` are charged to. `to` must be an element of `bridge_ports` and not a copy,
+    /// because its address gives its index. A VLAN behind a tunnel has no bucket here: its forwarder charges the frames.
+    #[inline]
+    pub(crate) fn egress_bucket(&self, to: &BridgePortImage) -> Option<&RateBucket> {
+        let offset = ptr::from_ref(to).addr().wrapping_sub(self.bridge_ports.as_ptr().addr());
+        let policer = self.policer(offset / size_of::<BridgePortImage>())?;
+        policer.egress.as_ref().filter(|_| to.is_local())
+    }
+
+    /// Charges one frame of `len` bytes to the egress limit of `to`. Returns false if it exceeds the limit.
+    #[inline]
+    pub(crate) fn admits_egress(&self, to: &BridgePortImage, len: usize, now: u64) -> bool {
+        self.egress_bucket(to).is_none_or(|bucket| bucket.admit_one(now, len))
+    }
+}
