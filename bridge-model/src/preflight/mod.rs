@@ -1,7 +1,9 @@
-//! Checks of a valid site before it is proposed: whether it is too large, cut off, or probably a mistake.
+//! Checks of a valid site before it is proposed: whether it is too large, cut off, or probably a mistake. Also checks
+//! before a drain.
 //!
 //! The replicated state machine runs none of them, so they may change from one release to the next.
 
 pub mod capacity;
+pub mod drain;
 pub mod lint;
 pub mod truncation;

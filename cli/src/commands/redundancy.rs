@@ -2,14 +2,26 @@
 
 use std::fmt::Write as _;
 use std::io::Write;
+use std::time::Duration;
 
-use proto::v1::{DrainHostRequest, ForwardAloneRequest, UndrainHostRequest};
+use bridge_model::replicated::Object;
+use bridge_model::topology::ControlPlane;
+use bridge_model::{preflight, site};
+use proto::v1::{
+    DrainHostRequest, ExportRequest, ForwardAloneRequest, GetClusterRequest, UndrainHostRequest,
+};
 
+use super::confirm::is_interactive;
+use super::get;
 use crate::args::{Drain, Undrain};
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::{Output, Report, vid_ranges};
+use crate::kind::Kind;
+use crate::output::{Output, Report, print_note, vid_ranges};
+
+/// The time that an operator at a terminal gets to cancel a drain that loses frames. A prompt would block scripts.
+const TIME_TO_CANCEL: Duration = Duration::from_secs(5);
 
 /// Moves a host's VLANs to other hosts; exit code 7 if it still forwards any.
 pub(super) async fn drain<W: Write>(
@@ -17,6 +29,15 @@ pub(super) async fn drain<W: Write>(
     given: Drain,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
+    let warning = loss_warning(client, &given.host).await;
+    if let Some(warning) = &warning {
+        print_note(&format!("warning: {warning}"));
+        if is_interactive() {
+            let seconds = TIME_TO_CANCEL.as_secs();
+            print_note(&format!("  the drain begins in {seconds} s; press Ctrl-C to cancel"));
+            tokio::time::sleep(TIME_TO_CANCEL).await;
+        }
+    }
     let mut service = client.cluster();
     let task = format!("drain {}", given.host);
     let request = DrainHostRequest { name: given.host, force: given.force };
@@ -29,11 +50,31 @@ pub(super) async fn drain<W: Write>(
         1 => format!("{name} still forwards 1 VLAN\n"),
         count => format!("{name} still forwards {count} VLANs\n"),
     };
-    for note in &answer.notes {
+    for note in answer.notes.iter().filter(|note| Some(*note) != warning.as_ref()) {
         _ = writeln!(text, "  {note}");
     }
     out.report(&Report { value: &answer, names: vec![name.clone()], text })?;
     Ok(if answer.forwarded_vlans == 0 { Exit::Ok } else { Exit::Timeout })
+}
+
+/// Returns a warning if a drain of `host` would lose frames. A failed read must not prevent the drain, whose response
+/// has the warning too.
+async fn loss_warning(client: &Client, host: &str) -> Option<String> {
+    // Look at the zones first, because the export of a large site is slow.
+    let zones = get::list(client, Kind::TunnelZone).await.ok()?.resources;
+    let is_controlled = |one: &Object| matches!(one.bare(), Object::TunnelZone(zone) if zone.control_plane != ControlPlane::None);
+    zones.iter().filter_map(|zone| get::model(zone).ok()).find(is_controlled)?;
+    let (mut service, mut config) = (client.cluster(), client.config());
+    let cluster = client.call("read the cluster", service.get_cluster(GetClusterRequest {})).await;
+    let members = cluster.ok()?.members;
+    members
+        .iter()
+        .find(|member| member.name == host)?
+        .forwarded_vlans
+        .filter(|count| *count > 0)?;
+    let export = client.call("export the site", config.export(ExportRequest {})).await.ok()?;
+    let site = site::parse_objects("the site", &export.document).ok()?;
+    preflight::drain::warning(&site, &host.parse().ok()?)
 }
 
 /// Lets a host forward again.

@@ -14,6 +14,7 @@ def run(report: Report) -> None:
     report.title("EVPN with an anycast VTEP, mode lease")
     with EvpnPair(report) as pair:
         as_one_vtep(report, pair)
+        pair.check_lossless_drain()
 
 
 def as_one_vtep(report: Report, pair: EvpnPair) -> None:

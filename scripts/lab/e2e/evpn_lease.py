@@ -19,6 +19,7 @@ def run(report: Report) -> None:
         _guests(report, pair)
         _routes(report, pair, gobgp)
         pair.fail_over()
+        pair.check_drain_warning("one `anycastVtep`")
 
 
 def _guests(report: Report, pair: EvpnPair) -> None:

@@ -17,7 +17,7 @@ from ..netns import PATIENCE, wait_until
 from ..report import Report
 from ..tally import Place, Tally, Way
 from .pair import DOWN, DOWN_ONE, GATEWAYS, UP, UP_ONE, VID, Pair
-from .redundancy_lease import judge, play
+from .redundancy_lease import judge, judge_planned, play
 
 # Begins a fault at the named gateway, and returns what ends it.
 Cause = Callable[[str], Callable[[], object]]
@@ -105,6 +105,26 @@ class FabricPair(Pair):
             seen = exchange(_FRAMES, PATIENCE if wait_until(has_converged, PATIENCE) else 1)
         self.report.check(f"{what}: unicast arrives once each way, and is not flooded", seen == (_FRAMES, _FRAMES, 0),
                           f"of {_FRAMES} frames at the guest, at the server, at other hypervisors: {seen}")
+
+    def check_drain_warning(self, remedy: str) -> None:
+        """Drains the DF, which must go ahead after a warning that names `remedy`."""
+        wait_until(self.is_redundant, PATIENCE, 0.2)
+        gateway = self.gateways[self.holder()]
+        done = gateway.cli("drain", gateway.name, check=False)
+        self.report.check(f"a drain warns once, and advises {remedy}",
+                          done.returncode == 0 and remedy in done.stderr and remedy not in done.stdout, done)
+        gateway.cli("undrain", gateway.name)
+
+    def check_lossless_drain(self) -> None:
+        """Drains the DF under the streams."""
+        wait_until(self.is_redundant, PATIENCE, 0.2)
+        gateway, warnings = self.gateways[self.forwarder()], []
+
+        def drain() -> Callable[[], object]:
+            warnings.append(gateway.cli("drain", gateway.name).stderr)
+            return lambda: gateway.cli("undrain", gateway.name)
+        judge_planned(self.report, f"{gateway.name}, which forwards: a drain", play(self, drain))
+        self.report.check("and it gave no warning", warnings == [""], warnings)
 
     def faults(self, more: Mapping[str, Cause]) -> None:
         """The DF is killed, loses its trunk, and suffers each of `more`. The gaps are figures of the benchmark."""

@@ -185,6 +185,7 @@ def _reused_vni(report: Report, pair: OvnPair) -> None:
 
 
 def _pinned_vni(pair: OvnPair) -> None:
+    pair.check_drain_warning("pin the VNI")
     pair.operator("To pin the VNI")
     pair.settle()
     pair.reaches("with the VNI pinned", "hv-1", 11)

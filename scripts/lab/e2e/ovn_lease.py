@@ -13,3 +13,6 @@ def run(report: Report) -> None:
     with OvnPair(report) as pair:
         pair.form()
         pair.try_faults()
+        pair.operator("To pin the VNI")
+        pair.settle()
+        pair.check_lossless_drain()

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bridge_model::assignment::{Assignments, DfPair, DfTable};
+use bridge_model::preflight;
 use bridge_model::replicated::{
     Action, Author, Drain, LogVersion, Member, MemberRole, NodeId, Replicated, Vlans,
 };
@@ -45,6 +46,8 @@ pub(super) async fn drain(
         check_redundancy(backend, &state, (&member, forced)).await?;
     }
     let unforwarded = unforwarded_without(backend, &state, &member);
+    let warning = preflight::drain::warning(&state.topology, &member.name)
+        .filter(|_| forwarded(backend, &member.name) > 0);
     let action = Action::Drain { member: member.id, forced: request.force };
     let index = backend.propose(action, author, None).await?.index;
     // Wait until the drain appears in the host's copy of the state, which trails the Raft node's copy and is used for
@@ -76,7 +79,7 @@ pub(super) async fn drain(
         // off right after the response.
         tokio::time::sleep_until(deadline.min(Instant::now() + timing(&state).slack)).await;
     }
-    let mut notes = Vec::new();
+    let mut notes = Vec::from_iter(warning);
     if member.role == MemberRole::Host {
         notes.push(format!("{name} is not a gateway, so there is nothing to drain; its access ports keep forwarding"));
     } else if !unforwarded.is_empty() {
