@@ -38,6 +38,7 @@ mod path_mtu;
 mod peer;
 mod quote;
 mod random;
+mod reach;
 mod receive;
 mod schedule;
 mod view;
@@ -53,6 +54,7 @@ use messages::Messages;
 use net::Net;
 use peer::Peer;
 use random::Random;
+use reach::Reach;
 use schedule::Schedule;
 
 /// Minimum interval between two expiries of one timer, so that a caller that sleeps until [`Machine::due`] never spins,
@@ -151,6 +153,7 @@ pub struct Machine {
     /// The hosts with which no frames are exchanged; see [`Self::set_idle`].
     idle: BTreeSet<Name>,
     messages: Messages,
+    reach: Reach,
     schedule: Schedule<Timer>,
 }
 
@@ -170,6 +173,8 @@ enum Timer {
     Path(usize, usize),
     /// A removed session that still signals `AdminDown`.
     Leaving(IpAddr),
+    /// The test whether any next hop replies.
+    Reach,
 }
 
 impl Machine {
@@ -188,6 +193,7 @@ impl Machine {
             leaving: BTreeMap::new(),
             idle: BTreeSet::new(),
             messages: Messages::default(),
+            reach: Reach::default(),
             schedule: Schedule::default(),
         }
     }
@@ -209,6 +215,7 @@ impl Machine {
                 Timer::Watch(peer) => self.watch_tick(now, peer),
                 Timer::Path(peer, path) => self.path_tick(now, peer, path),
                 Timer::Leaving(remote) => self.leaving_tick(now, remote),
+                Timer::Reach => self.reach_tick(now),
             };
             self.schedule.set(timer, next.map(|next| next.max(now + STEP)));
         }

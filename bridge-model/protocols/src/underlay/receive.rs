@@ -101,6 +101,9 @@ impl Machine {
             if is_new {
                 self.wake(now, link, ip);
             }
+            if info.solicited && self.net.neighbors.contains_key(&(link, ip)) {
+                self.reach.record_reply(now, (link, ip));
+            }
             if is_new && info.solicited {
                 self.retry_all(now, link);
             }

@@ -9,5 +9,6 @@ mod messages;
 mod neighbor;
 mod path_mtu;
 mod properties;
+mod reach;
 mod recovery;
 mod world;
