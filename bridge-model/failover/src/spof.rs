@@ -3,6 +3,7 @@
 
 mod adopted;
 mod networks;
+mod unmonitored;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,6 +14,7 @@ use bridge_model::replicated::{
 use bridge_model::topology::{GatewayBridge, VlanSet};
 use bridge_model::types::{Name, Revision, VlanId};
 
+pub use self::unmonitored::unmonitored_trunks;
 use crate::Vids;
 use crate::lease::PeerView;
 use crate::paths::PathView;

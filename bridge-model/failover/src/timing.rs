@@ -216,6 +216,12 @@ impl Timing {
         self.gone + ms(50)
     }
 
+    /// How long a host's underlay must be silent while that of a sibling answers. It exceeds the time by which two
+    /// hosts differ in noticing that the same next hop has stopped or resumed answering.
+    pub fn underlay_silent(&self) -> Duration {
+        ms(2000) + self.slack * 2
+    }
+
     /// The duration of a drill, long enough for all arbiters to fence the host and for its backups to forward.
     pub fn drill(&self) -> Duration {
         ms(200) + self.slack * 2

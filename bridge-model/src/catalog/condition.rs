@@ -195,6 +195,11 @@ conditions! {
         meaning: "This host has tunnels, but no underlay link is configured, or this host does not have the link's interface.",
         effect: "No frame reaches another host over that link.",
         remedy: "Set `underlay` on the host in the site file, or add the interface (`sluice interface add`).";
+    UnderlaySilent = "UNDERLAY_SILENT", Error,
+        meaning: "This gateway's underlay has carrier but passes no frames, in one direction or in both, while that of another gateway works.",
+        effect: "No tunnel of this host works. Other gateways forward its VLANs if they can, and it leaves its shared LAGs to them.",
+        remedy: "Check the switch port of the underlay: its VLAN, spanning tree state, ACLs and error counters, and both fibres. The gateway becomes a backup when a next hop answers again.",
+        details: "It needs no BFD. If no gateway gets an answer, the peers may just be off, so only NEIGHBOR_UNRESOLVED is reported. See docs/redundancy/failover.md.";
     AddressConflict = "ADDRESS_CONFLICT", Error,
         meaning: "Another device uses an underlay IP address of this host.",
         effect: "Tunnels flap, because neighbours send to whichever device they heard last.",
@@ -427,6 +432,11 @@ conditions! {
         effect: "None yet.",
         remedy: "Give these VLANs a trunk on another gateway, or bring back what is missing or drained. For a second heartbeat path, put the gateways into one tunnel zone.",
         details: "The message names the VLANs and the failure. A host that is drained or silent, or whose trunk is down, does not count as a second path. The condition is not raised in a cluster with only one gateway.";
+    TrunkUnmonitored = "TRUNK_UNMONITORED", Info,
+        meaning: "Trunks that could replace each other are checked only for carrier: they have neither trunk probes nor LACP.",
+        effect: "None yet. If a switch port keeps its link up and passes nothing, the VLANs of its trunk stop without a fail-over or an alarm.",
+        remedy: "In mode `lease`, set `trunkProbes: true` on the gateway bridge. In any mode, a LAG with LACP and without `fallback` detects a silent link.",
+        details: "A static LAG has no LACP, and one with `fallback` goes on without it. In mode `stp-transparent`, spanning tree covers a host that has two trunks. See docs/redundancy/trunk-probes.md.";
     Drained = "DRAINED", Info,
         meaning: "An operator has drained a host, so it forwards no VLANs.",
         effect: "Other gateways forward its VLANs, and the drained host is not a backup forwarder for them. VLANs left without a forwarder are reported as VLANS_WAITING.",

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use failover::claims::{Cause, Claims, Setting};
-use failover::gateway::Event;
+use failover::gateway::{Event, Gateway};
 use failover::{Timing, Vids};
 use proto::failure::Failure;
 use proto::v1::{self, ErrorReason};
@@ -188,6 +188,10 @@ impl Recovery {
         let alone = is_alone.then(|| {
             Condition::new(Reason::ForwardingAlone, "host", "the silent gateways were declared off")
         });
-        self.shared.observed.lock().claims = conflicts.chain(alone).collect();
+        let silent = self.keeper.with_gateway(Gateway::is_underlay_silent).then(|| {
+            let message = "the underlay has carrier, but no next hop answers; another gateway got answers meanwhile";
+            Condition::new(Reason::UnderlaySilent, "host", message)
+        });
+        self.shared.observed.lock().claims = conflicts.chain(alone).chain(silent).collect();
     }
 }

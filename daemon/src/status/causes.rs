@@ -39,6 +39,7 @@ pub(super) fn fold(conditions: &mut [Condition], facts: Facts<'_>) {
     let host = facts.site.topology.hosts.get(&facts.site.view.host);
     let mut finder = CauseFinder { facts, host, present, direct: HashMap::new() };
     finder.underlay_links();
+    finder.silent_underlay();
     finder.majority();
     finder.tunnels();
     finder.heartbeat_paths();
@@ -171,9 +172,11 @@ impl<'a> CauseFinder<'a> {
         self.links().iter().filter(leads).find_map(|link| self.link(link))
     }
 
-    /// Returns the first link's fault, if all underlay links have failed.
+    /// Returns the fault that leaves this host without an underlay: silence, or that of the first link if all have
+    /// failed.
     fn underlay(&self) -> Option<Cause> {
-        first_if_all(self.links().iter().map(|link| self.link(link)))
+        let links = self.links().iter().map(|link| self.link(link));
+        first_if_all(links).or_else(|| self.find(Reason::UnderlaySilent, HOST))
     }
 
     /// Returns the condition that shows this host to be outside the cluster's majority.
@@ -192,6 +195,20 @@ impl<'a> CauseFinder<'a> {
                 self.explain(Reason::UnderlayMissing, &waiting, self.undefined(interface));
             }
         }
+    }
+
+    fn silent_underlay(&mut self) {
+        let Some(cause) = self.find(Reason::UnderlaySilent, HOST) else { return };
+        let effects = [Reason::NeighborUnresolved, Reason::TunnelDown];
+        let present = self.present.iter().copied();
+        let explained: Vec<_> = present.filter(|(reason, _)| effects.contains(reason)).collect();
+        for (reason, object) in explained {
+            self.explain(reason, object, Some(cause.clone()));
+        }
+        // Workers carry the solicitations and their replies.
+        let stalled = self.present.iter().filter(|(reason, _)| *reason == Reason::WorkerStalled);
+        let stalled = stalled.min().and_then(|(reason, object)| self.find(*reason, object));
+        self.explain(Reason::UnderlaySilent, HOST, stalled);
     }
 
     /// Assigns causes for the loss of the cluster majority. A host cannot distinguish failed peers from its own

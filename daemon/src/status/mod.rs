@@ -92,6 +92,7 @@ fn collect(shared: &Shared, site: &SiteView, now: Duration, scope: Scope) -> Vec
     overlay::links(shared, site, &mut list);
     if scope == Scope::Host {
         workers(shared, site, now, &mut list);
+        site::unmonitored(site, &mut list);
         overlay::conditions(shared, (site, &dead), now, &mut list);
     }
     groups::conditions(site, &observed, now, &mut list);

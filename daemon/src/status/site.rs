@@ -1,11 +1,33 @@
-//! Converts the warnings of `sluice check` about the running site to conditions.
+//! Conditions that follow from the running site alone: the warnings of `sluice check`, and unmonitored trunks.
 
 use std::collections::HashSet;
 
 use bridge_model::preflight::lint::{Findings, Line};
-use bridge_model::topology::ObjectRef;
+use bridge_model::text::abridge;
+use bridge_model::topology::{ObjectRef, RedundancyMode};
+use failover::spof::unmonitored_trunks;
 
+use crate::state::SiteView;
 use crate::state::conditions::{Condition, Reason};
+
+/// Adds a condition for each gateway bridge on which a silent trunk of this host would go unnoticed.
+pub(super) fn unmonitored(site: &SiteView, list: &mut Vec<Condition>) {
+    for (name, trunks) in unmonitored_trunks(&site.topology, &site.view.host) {
+        let object = format!("gatewayBridges/{name}");
+        let message = format!(
+            "a switch port that keeps its link up and passes nothing would go unnoticed on trunk {}",
+            abridge(trunks, 3)
+        );
+        let mode = site.topology.gateway_bridges.get(name).map(|gateway| gateway.mode);
+        let remedy = if mode == Some(RedundancyMode::Lease) {
+            format!("Turn on trunk probes: `sluice set {object} trunkProbes=true`.")
+        } else {
+            "Put the trunk on a LAG with LACP and without `fallback`, or give this host a second trunk.".to_owned()
+        };
+        let condition = Condition::new(Reason::TrunkUnmonitored, object, message);
+        list.push(Condition { remedy: Some(remedy), ..condition });
+    }
+}
 
 /// Adds a few warnings of each kind and a count of the rest, skipping those that `list` already reports.
 pub(super) fn folded(warnings: &Findings, list: &mut Vec<Condition>) {

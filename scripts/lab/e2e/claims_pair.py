@@ -11,8 +11,24 @@ def run(report):
     report.title("Two gateways without a witness")
     with Rack(report) as rack:
         rack.form(witness=False)
+        _silent_underlay(rack)
         _handovers(rack)
         _silence(rack)
+
+
+def _silent_underlay(rack):
+    status = rack.status(VOTER)
+    rack.check("TRUNK_UNMONITORED is a note: the trunks have no probes",
+               [one["severity"] for one in status["conditions"] if one["reason"] == "TRUNK_UNMONITORED"] == ["SEVERITY_INFO"])
+    rack.change(VOTER, "set", "tunnelZones/dc", "bfd=off")
+    rack.change(VOTER, "wait", "--for=programmed")
+    mend = rack.blackhole(OTHER)
+    rack.check(f"without BFD, the underlay of {OTHER} falls silent, and {VOTER} takes its VLANs", rack.forwards_all(VOTER))
+    rack.check(f"{OTHER} names the fault", rack.gateways[OTHER].wait_reason("UNDERLAY_SILENT", seconds=PATIENCE))
+    mend()
+    rack.check("until a next hop answers", rack.gateways[OTHER].wait_reason("UNDERLAY_SILENT", there=False, seconds=PATIENCE))
+    rack.change(VOTER, "apply", "-f", "-", text=rack.document())
+    rack.change(VOTER, "wait", "--for=programmed")
 
 
 def _handovers(rack):

@@ -67,6 +67,10 @@ pub struct Flags {
     pub is_leaving: bool,
     /// This copy of the claim is addressed to a host that the sender counts as a sibling.
     pub is_for_sibling: bool,
+    /// The sender gets answers on its underlay.
+    pub has_underlay: bool,
+    /// The sender has found its underlay silent while that of a sibling answered.
+    pub is_underlay_silent: bool,
 }
 
 /// Identifies the overlay that one of the sender's VLANs is linked to. Hosts of different sites compare it to detect
@@ -226,16 +230,29 @@ impl Claim {
 }
 
 impl Flags {
-    fn from_byte(byte: u8) -> Self {
-        let [is_listening, is_settled, has_resigned, is_leaving, is_for_sibling] =
-            std::array::from_fn(|bit| byte >> bit & 1 == 1);
-        Self { is_listening, is_settled, has_resigned, is_leaving, is_for_sibling }
+    /// Returns the flags in the order of their bits, lowest first.
+    const fn fields(&mut self) -> [&mut bool; 7] {
+        [
+            &mut self.is_listening,
+            &mut self.is_settled,
+            &mut self.has_resigned,
+            &mut self.is_leaving,
+            &mut self.is_for_sibling,
+            &mut self.has_underlay,
+            &mut self.is_underlay_silent,
+        ]
     }
 
-    fn to_byte(self) -> u8 {
-        let Self { is_listening, is_settled, has_resigned, is_leaving, is_for_sibling } = self;
-        let bits = [is_listening, is_settled, has_resigned, is_leaving, is_for_sibling];
-        bits.into_iter().rfold(0, |byte, bit| byte << 1 | u8::from(bit))
+    fn from_byte(byte: u8) -> Self {
+        let mut flags = Self::default();
+        for (bit, field) in flags.fields().into_iter().enumerate() {
+            *field = byte >> bit & 1 == 1;
+        }
+        flags
+    }
+
+    fn to_byte(mut self) -> u8 {
+        self.fields().into_iter().rfold(0, |byte, field| byte << 1 | u8::from(*field))
     }
 }
 

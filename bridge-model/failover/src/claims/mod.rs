@@ -73,6 +73,7 @@ pub enum Setting {
 
 /// The gateway's lease, link and heartbeat state, as input to one poll.
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Facts {
     /// The VIDs that the assignment currently gives this host, or `None` if the static election applies.
     pub(crate) leased: Option<Vids>,
@@ -81,6 +82,10 @@ pub(crate) struct Facts {
     /// The assignment is the last one, and the static election is about to resume.
     pub(crate) are_leases_ending: bool,
     pub(crate) unusable: BTreeSet<Name>,
+    /// This host gets answers on its underlay.
+    pub(crate) has_underlay: bool,
+    /// This host has found its underlay silent while that of a sibling answered.
+    pub(crate) is_underlay_silent: bool,
     /// The hosts whose heartbeats arrive, and that are not stopping.
     pub(crate) heartbeating: BTreeSet<Name>,
 }
@@ -340,6 +345,15 @@ impl Claims {
     pub fn is_ready(&self, host: &Name, segment: &Name) -> bool {
         let mut runs = self.segments.get(segment).into_iter().flat_map(|one| one.runs_of(host));
         runs.any(|run| run.is_member() && run.is_live(self.stamp) && !run.claim.flags.has_resigned)
+    }
+
+    /// Returns the newest claims of this cluster's live gateways, on the segments where this host has a trunk.
+    pub(crate) fn of_siblings(&self, now: Duration) -> impl Iterator<Item = &Claim> {
+        let own = self.segments.values().filter(|segment| !segment.layout.trunks.is_empty());
+        let runs = own.flat_map(|segment| {
+            segment.layout.siblings.keys().flat_map(move |host| segment.runs_of(host))
+        });
+        runs.filter(move |run| run.is_member() && run.is_live(now)).map(|run| &run.claim)
     }
 
     /// Returns, by host, the VIDs that live gateways of this site announce as forwarded.

@@ -142,6 +142,8 @@ impl Segment {
                 has_resigned: self.has_resigned || context.is_leaving,
                 is_leaving: context.is_leaving,
                 is_for_sibling: false,
+                has_underlay: context.facts.has_underlay,
+                is_underlay_silent: context.facts.is_underlay_silent,
             },
             overlay: Overlay::default(),
             echoes: self.echoes(context.now),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bridge_model::types::Name;
 
-use super::{Action, Gateway};
+use super::{Action, Gateway, Reach};
 use crate::Vids;
 use crate::claims::{Claims, Facts, Received, Source};
 
@@ -45,6 +45,8 @@ impl Gateway {
             has_lease: self.has_arbiters() && self.overview.lease.is_some() && age < recent,
             are_leases_ending: self.static_from.is_some(),
             unusable: self.uplink.unusable.clone(),
+            has_underlay: self.uplink.reach == Reach::Answered,
+            is_underlay_silent: self.is_underlay_silent(),
             heartbeating: heard.filter_map(|(member, _)| self.hosts.get(member)).cloned().collect(),
         }
     }

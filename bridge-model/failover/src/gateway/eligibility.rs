@@ -14,6 +14,10 @@ use super::{Action, Gateway, Host};
 use crate::Timing;
 use crate::member::Order;
 
+/// The most that one pause between two checks of the underlay adds to its silence. A stalled host asks nothing, so it
+/// cannot miss an answer.
+const MAX_SILENCE_STEP: Duration = Duration::from_millis(100);
+
 /// The underlay as the protocol thread sees it.
 #[derive(Clone, Copy, Debug)]
 pub struct Underlay<'a> {
@@ -24,9 +28,23 @@ pub struct Underlay<'a> {
     /// Some peer has no BFD, or a BFD session that is up. After a restart, a peer drops this host's frames until its
     /// session is up.
     pub is_answered: bool,
+    /// Whether frames pass in both directions between this host and anything on the underlay.
+    pub reach: Reach,
     /// Down if the host has a controller but external VTEPs do not know of the host, or if its tables lack VLANs of the
     /// site. In both cases it forwards only as a last resort.
     pub controller: Link,
+}
+
+/// The answers that a host gets on its underlay.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Reach {
+    /// The host has no next hop, or none answers while a BFD session is up.
+    #[default]
+    Unknown,
+    /// A next hop answers ARP requests or neighbour solicitations.
+    Answered,
+    /// No BFD session is up, and no next hop answers.
+    Silent,
 }
 
 /// The other end of a tunnel.
@@ -70,6 +88,11 @@ pub(super) struct Uplink {
     started: Duration,
     has_reached_peer: bool,
     lost_since: Option<Duration>,
+    pub(super) reach: Reach,
+    /// When `reach` was last reported.
+    checked: Duration,
+    /// For how long the underlay has been silent here while it answered a sibling.
+    silent_for: Duration,
     /// Since when the controller has been down while another gateway could take over.
     replaceable_since: Option<Duration>,
     /// The segments on which this host has a trunk.
@@ -94,6 +117,9 @@ impl Uplink {
             started,
             has_reached_peer: false,
             lost_since: None,
+            reach: Reach::Unknown,
+            checked: started,
+            silent_for: Duration::ZERO,
             replaceable_since: None,
             segments: BTreeSet::new(),
             unusable: BTreeSet::new(),
@@ -109,7 +135,13 @@ impl Uplink {
 impl Gateway {
     /// Whether this host is isolated because it has lost its underlay.
     pub fn is_cut_off(&self) -> bool {
-        self.uplink.detected == Link::Down && self.uplink.lost_since.is_some()
+        let has_lost_underlay = self.uplink.lost_since.is_some() || self.is_underlay_silent();
+        self.uplink.detected == Link::Down && has_lost_underlay
+    }
+
+    /// Whether the underlay is silent by a fault at this host: it has carrier, and a sibling got answers meanwhile.
+    pub fn is_underlay_silent(&self) -> bool {
+        self.uplink.silent_for >= self.claims.timing().underlay_silent()
     }
 
     pub(super) fn report_unusable(&mut self, host: Host<'_>) {
@@ -120,8 +152,9 @@ impl Gateway {
     }
 
     pub(super) fn follow_underlay(&mut self, now: Duration, underlay: Underlay<'_>) {
-        let Underlay { carrier, peers, is_answered, controller } = underlay;
+        let Underlay { carrier, peers, is_answered, reach, controller } = underlay;
         self.update_resume_timer(now);
+        self.time_silence(now, if carrier == Link::Up { reach } else { Reach::Unknown });
         // A peer without BFD always counts as up, so it proves nothing.
         let are_all_down = !peers.iter().any(|peer| peer.is_up);
         let conclusive = peers.iter().filter(|peer| are_all_down || peer.is_watched);
@@ -135,7 +168,8 @@ impl Gateway {
             && self.is_isolated(conclusive.map(|peer| peer.name), carrier);
         // If this host reaches other peers, an unreachable peer is the one that is cut off.
         let cut_off = peers.iter().filter(|peer| !is_lost && !peer.is_up);
-        let yields = self.should_yield(now, controller, cut_off.map(|peer| peer.name));
+        let yields = self.should_yield(now, controller, cut_off.map(|peer| peer.name))
+            || self.has_better_sibling(now);
         let is_answered = is_answered && controller == Link::Up;
         let uplink = &mut self.uplink;
         uplink.lost_since = lost_since;
@@ -152,6 +186,35 @@ impl Gateway {
         if std::mem::replace(&mut uplink.hold, hold) != hold {
             self.actions.push(Action::HoldLags(hold));
         }
+    }
+
+    /// Times the silence of the underlay against the siblings' claims. Silence alone proves nothing, because the peers
+    /// may be off. Once the fault is known to be here, the finding stands for as long as the silence lasts.
+    fn time_silence(&mut self, now: Duration, reach: Reach) {
+        let pause = now.saturating_sub(std::mem::replace(&mut self.uplink.checked, now));
+        let (before, was_silent) = (self.uplink.reach, self.is_underlay_silent());
+        let sibling_answers = self.claims.of_siblings(now).any(|claim| claim.flags.has_underlay);
+        let longer = self.uplink.silent_for + pause.min(MAX_SILENCE_STEP);
+        let counts = reach == Reach::Silent && (was_silent || sibling_answers);
+        self.uplink.silent_for = if counts { longer } else { Duration::ZERO };
+        self.uplink.reach = reach;
+        if (reach, self.is_underlay_silent()) != (before, was_silent) {
+            self.claims.invalidate();
+        }
+    }
+
+    /// Whether this host leaves forwarding to a sibling because its own underlay is silent. A host that has stepped
+    /// back does not return when that sibling falls silent too.
+    fn has_better_sibling(&self, now: Duration) -> bool {
+        let has_stepped_back = self.uplink.detected == Link::Down;
+        let mut siblings = self.claims.of_siblings(now).map(|claim| claim.flags);
+        self.is_underlay_silent()
+            && siblings.any(|one| !one.has_resigned && (one.has_underlay || has_stepped_back))
+    }
+
+    fn has_silent_underlay(&self, gateway: NodeId) -> bool {
+        let mut claims = self.claims.of_siblings(self.uplink.checked);
+        claims.any(|one| one.flags.is_underlay_silent && self.member(&one.host) == Some(gateway))
     }
 
     /// Returns a (member ID, segment index) pair for each segment on which another gateway is DF or backup.
@@ -196,7 +259,8 @@ impl Gateway {
     fn keeps_forwarding(&self, part @ (gateway, _): &(NodeId, u16)) -> bool {
         // If all gateways have yielded to each other, the one with the lowest ID resumes.
         let resumes = self.uplink.in_effect == Link::Down && Some(*gateway) < self.me();
-        self.can_use(part) || resumes && !self.uplink.is_overdue && self.is_alive(*gateway)
+        (self.can_use(part) || resumes && !self.uplink.is_overdue && self.is_alive(*gateway))
+            && !self.has_silent_underlay(*gateway)
     }
 
     /// Whether this host yields its segments to another gateway because its controller is down. Gateways that lose a

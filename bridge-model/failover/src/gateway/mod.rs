@@ -33,7 +33,7 @@ use crate::{Timing, Vids, vids};
 pub use announcements::Round;
 pub use deadlines::{DeadlineSlot, NEVER};
 pub(crate) use eligibility::is_connected;
-pub use eligibility::{LagHold, Peer, Underlay};
+pub use eligibility::{LagHold, Peer, Reach, Underlay};
 pub use forwarding::Change;
 pub use peers::Cover;
 pub use standby::Progress;

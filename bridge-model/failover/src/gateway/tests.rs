@@ -1,3 +1,5 @@
+mod silence;
+
 use bridge_model::assignment::{Arbiters, Assignment, DfPair, DfTable, Incarnation};
 use bridge_model::compile::InterfaceView;
 use bridge_model::site;
@@ -462,8 +464,7 @@ fn vlans_regained_after_a_trunk_failure_are_announced_again() {
     assert_eq!(gained.collect::<Vec<_>>(), [none(), open, none()]);
 }
 
-/// Returns the gateway of `host` in a healthy cluster, with `change` applied to its overview.
-fn with_overview(host: &str, change: impl FnOnce(&mut Overview)) -> Gateway {
+fn healthy_overview() -> Overview {
     let seen = PeerView {
         incarnation: Incarnation(1),
         silence: Duration::ZERO,
@@ -476,7 +477,12 @@ fn with_overview(host: &str, change: impl FnOnce(&mut Overview)) -> Gateway {
         lags: Vec::new(),
     };
     let view = [1, 2, 3].map(|id| (NodeId(id), seen.clone())).into();
-    let mut overview = Overview { view, lease: Some(LEASE), ..Overview::default() };
+    Overview { view, lease: Some(LEASE), ..Overview::default() }
+}
+
+/// Returns the gateway of `host` in a healthy cluster, with `change` applied to its overview.
+fn with_overview(host: &str, change: impl FnOnce(&mut Overview)) -> Gateway {
+    let mut overview = healthy_overview();
     change(&mut overview);
     let mut bench = Bench::of(host, "p0", None);
     bench.commit(paired(1), None);

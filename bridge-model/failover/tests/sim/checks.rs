@@ -3,6 +3,7 @@
 use crate::cluster::ORIGINAL;
 use crate::faults::{Class, Expectation, Kind, SILENT};
 use crate::forwarders::Move;
+use crate::silence;
 use crate::site::{self, Layout};
 use crate::support::MS;
 use crate::traffic::{self, BROADCAST, FABRIC, SERVER, Sent};
@@ -189,6 +190,9 @@ pub(crate) fn check_run(world: &mut World) -> Verdict {
     if world.plan.class == Class::Silent {
         a_silent_port_loses_its_vlans_in_time(world)?;
     }
+    if world.plan.class == Class::SilentUnderlay {
+        silence::vlans_move_in_time(world)?;
+    }
     // Recompute the end time in a loop, because a trigger may add faults during the run.
     while let Some(end) = Some(world.plan.end()).filter(|end| world.now < *end) {
         world.run_until(end);
@@ -201,6 +205,7 @@ pub(crate) fn check_run(world: &mut World) -> Verdict {
     if let Some(outage) = &world.forwarders.outage {
         return Err(format!("slow: {outage}"));
     }
+    silence::nothing_moves_without_cause(world)?;
     if world.plan.class.has_probes() {
         return check_probes(world);
     }

@@ -122,6 +122,9 @@ classes! {
     cl4_two_gateways_without_witness_recover_from_any_three_faults: TwoBoxesAndThree,
     cl4_pair_that_lost_its_witness_recovers_from_any_three_faults: Degraded,
     cl5_clean_stop_hands_over_vlans_while_the_witness_is_down: WitnessDown,
+    silent_underlay_moves_vlans_once_with_or_without_bfd: SilentUnderlay,
+    cluster_survives_a_silent_underlay_with_other_faults: SilentUnderlayAndOther,
+    equally_silent_gateways_keep_their_vlans: EquallySilent,
     forged_and_replayed_claims_cost_no_frame: Forgery,
     forged_and_replayed_claims_prevent_no_recovery: ForgeryAndOther,
 }

@@ -219,10 +219,13 @@ impl DataPlane {
         if state.map(Arc::as_ptr) != self.installed.as_ref().map(Arc::as_ptr) {
             (self.installed, self.to_install) = (state.cloned(), state.cloned());
         }
-        let names = around.peers.iter().map(|(host, is_up)| (site::name(*host), *is_up));
-        let names: Vec<(Name, bool)> = names.collect();
-        let peers =
-            names.iter().map(|(name, is_up)| Peer { name, is_watched: true, is_up: *is_up });
+        let names = around.peers.iter().map(|(host, bfd)| (site::name(*host), *bfd));
+        let names: Vec<(Name, Option<bool>)> = names.collect();
+        let peers = names.iter().map(|(name, bfd)| Peer {
+            name,
+            is_watched: bfd.is_some(),
+            is_up: *bfd != Some(false),
+        });
         let topology = Arc::clone(&self.topology);
         let external =
             topology.tunnels.keys().map(|name| Peer { name, is_watched: false, is_up: true });
@@ -232,11 +235,15 @@ impl DataPlane {
             carrier: around.underlay,
             peers: &peers,
             is_answered,
+            reach: around.reach,
             controller: around.controller,
         };
         self.handle(io, Event::Underlay(underlay));
-        self.peers_down =
-            names.into_iter().filter(|(_, is_up)| !is_up).map(|(name, _)| name).collect();
+        self.peers_down = names
+            .into_iter()
+            .filter(|(_, bfd)| *bfd == Some(false))
+            .map(|(name, _)| name)
+            .collect();
         (self.trunk, self.underlay) = (around.trunk, around.underlay);
         if around.members.contains(&VOTERS) && !std::mem::replace(&mut self.has_recent_macs, true) {
             io.outputs.push(Output::Write(Write::RecentMacs));

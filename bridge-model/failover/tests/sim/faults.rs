@@ -7,7 +7,7 @@ use failover::Timing;
 
 use crate::lease_faults;
 use crate::scenarios::Script;
-use crate::site::{Arbitration, EXTERNAL, Layout, VOTERS};
+use crate::site::{Arbitration, Bfd, EXTERNAL, Layout, VOTERS};
 use crate::support::{MS, Random};
 
 /// A kind of fault on one host. When the fault ends, the host is started, repaired or undrained.
@@ -31,6 +31,10 @@ pub(crate) enum Kind {
     Dark,
     /// The underlay link keeps carrier but passes nothing.
     Blackhole,
+    /// Like `Blackhole`, for sent frames only.
+    UnderlayMute,
+    /// Like `Blackhole`, for received frames only.
+    UnderlayDeaf,
     Drain,
     ForcedDrain,
     Undrain,
@@ -244,6 +248,12 @@ pub(crate) enum Class {
     Retimed,
     /// The timers change on a healthy cluster, and later a gateway crashes.
     RetimedThenCrash,
+    /// One gateway's underlay is silent, whatever peers run BFD. This class and the next two model next hops.
+    SilentUnderlay,
+    /// Like `SilentUnderlay`, with two faults of any gateway.
+    SilentUnderlayAndOther,
+    /// The underlay is silent for both gateways, perhaps from the start or during a stall.
+    EquallySilent,
 }
 
 /// The gateways expected to forward at the end of a run, among those that run, have a trunk and are not drained.
@@ -273,6 +283,10 @@ impl Class {
         self as u8 <= Self::Anycast as u8
     }
 
+    pub(crate) const fn watches_next_hops(self) -> bool {
+        self as u8 >= Self::SilentUnderlay as u8
+    }
+
     pub(crate) const fn has_probes(self) -> bool {
         matches!(
             self,
@@ -291,6 +305,7 @@ pub(crate) struct Plan {
     pub(crate) class: Class,
     pub(crate) layout: Layout,
     pub(crate) arbitration: Arbitration,
+    pub(crate) bfd: Bfd,
     pub(crate) timers: Failover,
     pub(crate) faults: Vec<Fault>,
     pub(crate) trigger: Option<Trigger>,
@@ -333,12 +348,14 @@ impl Plan {
             | Class::Forming
             | Class::Shrinking
             | Class::Alone
+            | Class::SilentUnderlay
+            | Class::SilentUnderlayAndOther
             | Class::Forgery
             | Class::ForgeryAndOther => &[Layout::Pair, Layout::Trio, Layout::Mlag, Layout::Stp],
             Class::TwoBoxes | Class::TwoBoxesAndThree | Class::Degraded | Class::WitnessDown => {
                 &[Layout::Pair, Layout::Pair, Layout::Mlag, Layout::Stp]
             }
-            Class::Anycast => &[Layout::Pair, Layout::Mlag],
+            Class::Anycast | Class::EquallySilent => &[Layout::Pair, Layout::Mlag],
             Class::TwoDrains => &[Layout::Trio],
             _ if class.has_probes() => &[Layout::Pair, Layout::Pair, Layout::Trio],
             _ => &[Layout::Pair],
@@ -357,6 +374,7 @@ impl Plan {
             class,
             layout,
             arbitration,
+            bfd: Bfd::All,
             timers,
             faults: Vec::new(),
             trigger: None,
@@ -365,7 +383,7 @@ impl Plan {
         };
         match plan.draw(random) {
             Some(faults) => plan.faults = faults,
-            None if class as u8 >= Class::Leases as u8 => {
+            None if class as u8 >= Class::Leases as u8 && !class.watches_next_hops() => {
                 lease_faults::write(&mut plan, seed, random);
             }
             None => Script::write(&mut plan, random),
@@ -418,7 +436,9 @@ impl Plan {
 
     /// Returns the time by which all effects of the faults are over. Claims take longer than leases.
     pub(crate) fn end(&self) -> u64 {
+        let detection = if self.class.watches_next_hops() { self.silence_found() } else { 0 };
         self.last_change()
+            + detection
             + self.scaled(if self.expectation == Expectation::Survivor { 6000 } else { 4500 })
     }
 

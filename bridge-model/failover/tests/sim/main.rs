@@ -38,6 +38,8 @@ mod reuse;
 #[cfg(test)]
 mod scenarios;
 #[cfg(test)]
+mod silence;
+#[cfg(test)]
 mod site;
 #[cfg(test)]
 mod status;

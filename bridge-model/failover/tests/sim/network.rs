@@ -9,7 +9,7 @@ use crate::disk::Identity;
 use crate::faults::Kind;
 use crate::paths::Message;
 use crate::process::Task;
-use crate::site::{self, EXTERNAL, HOSTS, Layout, VOTERS};
+use crate::site::{self, Bfd, EXTERNAL, HOSTS, Layout, VOTERS};
 use crate::support::{MS, Random};
 use crate::traffic::{BROADCAST, FABRIC, Frame};
 use crate::workers::{Ingress, Mark};
@@ -34,10 +34,19 @@ impl World {
         is_attached(from) && is_attached(to) && !self.is_partitioned(from, to)
     }
 
-    pub(crate) fn has_underlay(&self, host: usize) -> bool {
+    /// Whether the host's underlay works in the direction that the fault `one_way` would cut.
+    fn underlay_works(&self, host: usize, one_way: Kind) -> bool {
         self.is_running(host)
             && self.has_own_address(host)
-            && !self.has(host, &[Kind::Dark, Kind::Blackhole])
+            && !self.has(host, &[Kind::Dark, Kind::Blackhole, one_way])
+    }
+
+    fn underlay_passes(&self, from: usize, to: usize) -> bool {
+        self.underlay_works(from, Kind::UnderlayMute) && self.underlay_works(to, Kind::UnderlayDeaf)
+    }
+
+    pub(crate) fn has_underlay(&self, host: usize) -> bool {
+        self.underlay_passes(host, host)
     }
 
     pub(crate) fn share_key(&self, one: usize, other: usize) -> bool {
@@ -92,7 +101,7 @@ impl World {
     }
 
     pub(crate) fn send_by_underlay(&mut self, from: usize, to: usize, task: Task) {
-        if self.has_underlay(from) && self.has_underlay(to) && !self.is_partitioned(from, to) {
+        if self.underlay_passes(from, to) && !self.is_partitioned(from, to) {
             self.deliver(from, to, task);
         }
     }
@@ -105,7 +114,7 @@ impl World {
             }
             Destination::Underlay(address) => {
                 let to = site::index_at(*address);
-                if self.has_underlay(from) && self.has_underlay(to) {
+                if self.underlay_passes(from, to) {
                     let task = Task::Claim(Source::Underlay(site::vtep(from)), payload);
                     self.transmit(SimEvent::Task(to, None, task));
                 }
@@ -123,12 +132,12 @@ impl World {
     }
 
     pub(crate) fn tunnel(&mut self, from: usize, to: usize, mark: Mark, frame: Frame) {
-        if !self.is_external(from) && !self.has_underlay(from) {
+        if !self.is_external(from) && !self.underlay_works(from, Kind::UnderlayMute) {
             return;
         }
         if self.is_external(to) {
             self.ledger.arrive(to, frame);
-        } else if self.has_underlay(to) {
+        } else if self.underlay_works(to, Kind::UnderlayDeaf) {
             self.transmit(SimEvent::Task(
                 to,
                 None,
@@ -150,14 +159,18 @@ impl World {
         }
     }
 
-    /// Returns whether `host` sees its BFD session to `peer` as up. The two ends come up at different times, further
-    /// apart on slow timers.
-    pub(crate) fn bfd(&mut self, host: usize, peer: usize) -> bool {
+    /// Returns whether `host` sees its BFD session to `peer` as up, if they have one. The two ends come up at different
+    /// times, further apart on slow timers.
+    pub(crate) fn bfd(&mut self, host: usize, peer: usize) -> Option<bool> {
+        let are_gateways = self.plan.layout.gateways().contains(&host.max(peer));
+        if self.plan.bfd == Bfd::None || self.plan.bfd == Bfd::Gateways && !are_gateways {
+            return None;
+        }
         let works = self.has_underlay(host) && self.has_underlay(peer);
         let (is_up, follows_at) = &mut self.hosts[host].bfd[peer];
         if *is_up == works {
             *follows_at = None;
-            return works;
+            return Some(works);
         }
         let delay = if works {
             self.plan.scaled(self.random.pick(&[0, 250])) + self.random.below(50 * MS)
@@ -167,7 +180,7 @@ impl World {
         if self.now >= *follows_at.get_or_insert(self.now + delay) {
             *is_up = works;
         }
-        *is_up
+        Some(*is_up)
     }
 
     /// Whether the host's trunk has carrier. The link watchdog takes the trunk of a dead process down.

@@ -4,14 +4,16 @@
 use crate::faults::Kind::{
     Blackhole, ClonedDisk, ClonedState, Crash, Dark, DeleteOtherTrunks, DeleteTrunk, Drain,
     EmptyDisk, Forgery, ForwardAlone, FullDisk, HungDisk, Join, Management, ManagementSwitch,
-    OldDisk, Pause, Refound, Remove, Stop, TornDisk, Trunk, TrunkSwitch, UnderlaySwitch,
+    OldDisk, Pause, Refound, Remove, Stop, TornDisk, Trunk, TrunkSwitch, UnderlayDeaf,
+    UnderlayMute, UnderlaySwitch,
 };
 use crate::faults::{Class, Expectation, Fault, Kind, Plan, Trigger};
-use crate::site::{Arbitration, Layout, WITNESS};
+use crate::site::{Arbitration, Bfd, HOSTS, Layout, WITNESS};
 use crate::support::{MS, Random};
 
 const SWITCHES: [Kind; 3] = [ManagementSwitch, UnderlaySwitch, TrunkSwitch];
 const WRONG_DISKS: [Kind; 5] = [EmptyDisk, OldDisk, TornDisk, ClonedState, ClonedDisk];
+const SILENT_UNDERLAY: [Kind; 3] = [Blackhole, UnderlayMute, UnderlayDeaf];
 const OF_A_GATEWAY: [Kind; 8] = [Crash, Stop, Pause, Management, Trunk, Dark, Blackhole, Drain];
 
 /// Builds the faults of a plan in order of their start. Times are milliseconds on the default timers.
@@ -43,6 +45,8 @@ impl<'a> Script<'a> {
             Class::Degraded => script.degraded(),
             Class::WitnessDown => script.witness_down(),
             Class::Forgery | Class::ForgeryAndOther => script.forgery(),
+            Class::SilentUnderlay | Class::SilentUnderlayAndOther => script.silent_underlay(),
+            Class::EquallySilent => script.equally_silent(),
             _ => {}
         }
         // Expect no forwarding from a full clone without a witness: the clone replaces a gateway that stays silent, and
@@ -306,6 +310,45 @@ impl<'a> Script<'a> {
         if self.maybe() {
             self.wait(0, 3000);
             self.end(witness);
+        }
+    }
+
+    fn silent_underlay(&mut self) {
+        self.maybe_two_boxes();
+        self.plan.bfd = self.random.pick(&[Bfd::All, Bfd::Gateways, Bfd::None, Bfd::None]);
+        let silence = self.begin(&SILENT_UNDERLAY, self.one);
+        if self.plan.class == Class::SilentUnderlayAndOther {
+            self.now += self.random.below(self.plan.silence_found());
+            (0..2).for_each(|_| self.then_any(&OF_A_GATEWAY));
+        }
+        if self.maybe() {
+            self.now += self.plan.silence_found();
+            self.wait(1500, 2500);
+            self.end(silence);
+        }
+    }
+
+    /// The underlay fails for both gateways, or for one while the only other peer is off.
+    fn equally_silent(&mut self) {
+        self.maybe_two_boxes();
+        self.plan.bfd = self.random.pick(&[Bfd::Gateways, Bfd::None]);
+        let ready = self.now;
+        if self.plan.bfd == Bfd::None && self.maybe() {
+            self.now = 0;
+        }
+        let second = self.random.pick(&[self.other, HOSTS - 1]);
+        let faults = [self.one, second].map(|host| self.begin(&SILENT_UNDERLAY, host));
+        if self.maybe() {
+            self.now = ready + self.random.below(self.plan.silence_found());
+            let host = self.random.pick(&[0, 1]);
+            let stall = self.begin(&[Pause], host);
+            self.wait(100, 6000);
+            self.end(stall);
+        }
+        self.now = self.now.max(ready) + self.plan.silence_found();
+        self.wait(500, 1500);
+        for fault in faults {
+            self.end(fault);
         }
     }
 

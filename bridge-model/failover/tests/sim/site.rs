@@ -47,6 +47,15 @@ pub(crate) enum Arbitration {
     Silence,
 }
 
+/// The tunnels that have BFD.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Bfd {
+    All,
+    /// Only the tunnels between gateways, as when all other peers are external VTEPs.
+    Gateways,
+    None,
+}
+
 impl Layout {
     /// Returns the record of a member that has never run.
     pub(crate) fn member(self, id: NodeId) -> Member {

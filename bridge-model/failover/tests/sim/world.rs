@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bridge_model::assignment::Generation;
 use bridge_model::compile::Link;
 use bridge_model::replicated::{Action, MemberRole, NodeId, Replicated};
-use failover::gateway::Takeover;
+use failover::gateway::{Reach, Takeover};
 use failover::member::Failed;
 
 use crate::cluster::Cluster;
@@ -17,6 +17,7 @@ use crate::faults::{Class, Fault, Kind, POWER_OFF, Plan};
 use crate::forwarders::Forwarders;
 use crate::paths::Message;
 use crate::process::{Io, Output, Process, Task};
+use crate::silence::NextHops;
 use crate::site::{self, Arbitration, HOSTS, VOTERS, WITNESS};
 use crate::support::{Clock, MS, Random};
 use crate::traffic::{self, BROADCAST, FABRIC, Frame, Ledger, SERVER, Switch};
@@ -33,8 +34,9 @@ pub(crate) struct Surroundings {
     pub(crate) trunk: Link,
     pub(crate) underlay: Link,
     pub(crate) controller: Link,
-    /// The BFD state of each peer.
-    pub(crate) peers: Vec<(usize, bool)>,
+    /// The BFD state of each peer; `None` without a session.
+    pub(crate) peers: Vec<(usize, Option<bool>)>,
+    pub(crate) reach: Reach,
 }
 
 #[derive(Debug)]
@@ -66,6 +68,7 @@ pub(crate) struct Host {
     pub(crate) faults: Vec<Kind>,
     /// For each peer, whether its BFD session is up, and when a pending change of that state takes effect.
     pub(crate) bfd: [(bool, Option<u64>); HOSTS],
+    pub(crate) next_hops: NextHops,
     /// Until when the host forwards each VLAN, unless that changes.
     pub(crate) forwards_until: [u64; 2],
 }
@@ -104,6 +107,7 @@ impl World {
             backups: Vec::new(),
             faults: Vec::new(),
             bfd: [(true, None); HOSTS],
+            next_hops: NextHops::default(),
             forwards_until: [0; 2],
         };
         let hosts = (0..HOSTS).map(host).collect();
@@ -264,6 +268,7 @@ impl World {
             underlay: link(self.has(host, &[Kind::Dark])),
             controller: link(self.has(host, &[Kind::Controller])),
             peers: peers.map(|peer| (peer, self.bfd(host, peer))).collect(),
+            reach: self.reach(host),
         }
     }
 

@@ -214,7 +214,7 @@ impl Thread {
                 .all(|link| self.lags.egress_if_up(link.interface, &self.links).is_none());
         let (hold, link) = (self.uplink.hold(), self.uplink.link());
         let peers = (&self.facts.table, &self.underlay.peers, &self.underlay.machine);
-        self.uplink.follow(has_no_link, peers, &self.leases);
+        self.uplink.follow(self.clock.now(), has_no_link, peers, &self.leases);
         if link != self.uplink.link() {
             self.report(Report::Uplink(self.uplink.link()));
         }
@@ -314,6 +314,8 @@ impl Thread {
         if now.saturating_sub(self.expired) >= EXPIRE_INTERVAL {
             self.expired = now;
             self.expire(now);
+            let has_siblings = self.leases.with_gateway(|gateway| gateway.claims().has_siblings());
+            self.underlay.machine.set_reach_test(now, has_siblings);
         }
         if now.saturating_sub(self.published) >= PUBLISH_INTERVAL {
             if self.underlay.set_idle_hosts(self.board.idle_hosts()) {

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bridge_model::compile::{Link, PeerTable, UnderlayTable};
 use bridge_model::types::{Name, SharedVec};
-use failover::gateway::{Action, Event, LagHold, Peer, Underlay};
+use failover::gateway::{Action, Event, LagHold, Peer, Reach, Underlay};
 use fwd::underlay::AtomicPeer;
 use protocols::lacp::Hold;
 use protocols::underlay::{Machine, PeerView};
@@ -22,6 +23,8 @@ pub(super) struct Uplink {
     was_answered: bool,
     /// Whether the last report to the gateway was of a healthy underlay.
     is_healthy: bool,
+    /// The value in the last report to the gateway.
+    reach: Reach,
     /// The tunnel peers at the last check. `has_bfd` says whether BFD monitors any of them.
     peers: SharedVec<PeerTable>,
     has_bfd: bool,
@@ -41,6 +44,7 @@ impl Uplink {
     /// Re-evaluates underlay health. `has_no_link` means that no underlay link has carrier.
     pub(super) fn follow(
         &mut self,
+        now: Duration,
         has_no_link: bool,
         (table, slots, machine): (&UnderlayTable, &BTreeMap<Name, Arc<AtomicPeer>>, &Machine),
         keeper: &LeaseKeeper,
@@ -60,8 +64,15 @@ impl Uplink {
         let has_started = self.was_answered || table.peers.is_empty();
         let controller = if keeper.is_last_resort() { Link::Down } else { Link::Up };
         let is_healthy = has_started && controller == Link::Up && !has_no_link && reaches_peer;
-        if std::mem::replace(&mut self.is_healthy, is_healthy) && is_healthy && self.hold.is_none()
-        {
+        let reach = match machine.gets_replies(now) {
+            Some(true) => Reach::Answered,
+            Some(false) => Reach::Silent,
+            None => Reach::Unknown,
+        };
+        let is_steady =
+            std::mem::replace(&mut self.reach, reach) == reach && reach != Reach::Silent;
+        let was_healthy = std::mem::replace(&mut self.is_healthy, is_healthy);
+        if was_healthy && is_healthy && is_steady && self.hold.is_none() {
             return;
         }
         let answers = |peer: PeerView| peer.bfd.is_none_or(|session| session.state == State::Up);
@@ -69,6 +80,7 @@ impl Uplink {
             carrier: if has_no_link { Link::Down } else { Link::Up },
             peers: &peers.collect::<Vec<_>>(),
             is_answered: machine.peers().any(answers),
+            reach,
             controller,
         };
         self.was_answered |= underlay.is_answered;

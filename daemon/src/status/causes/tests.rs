@@ -127,6 +127,20 @@ fn failed_underlay_interface_explains_only_the_tunnels_that_use_it() {
 }
 
 #[test]
+fn silent_underlay_explains_all_next_hops_and_tunnels() {
+    Case::new().check(&[
+        &[
+            "UNDERLAY_SILENT host",
+            "NEIGHBOR_UNRESOLVED underlay/%up0/192.0.2.2",
+            "TUNNEL_DOWN hosts/gw-b",
+            "TUNNEL_DOWN tunnels/far",
+            "DROPS_CAPACITY @gw-b",
+        ],
+        &["LINK_DOWN trunks/t1"],
+    ]);
+}
+
+#[test]
 fn interface_shared_by_a_trunk_and_underlay_links_fails_as_one_finding() {
     Case::new().check(&[&[
         "LINK_DOWN %up1:40",

@@ -1,0 +1,133 @@
+//! Tests of two gateways that compare their underlays by claims.
+
+use bridge_model::compile::Verdicts;
+
+use super::Reach::{Answered, Silent, Unknown};
+use super::*;
+
+const STEP: Duration = Duration::from_millis(10);
+
+struct Pair {
+    now: Duration,
+    benches: [Bench; 2],
+    /// The carrier of the first gateway.
+    carrier: Link,
+    /// The second gateway has a BFD session, which is down.
+    has_lost_peer: bool,
+}
+
+impl Pair {
+    fn new() -> Self {
+        let benches = [("gw-a", 1), ("gw-b", 2)].map(|(host, run)| {
+            let mut bench = Bench::of(host, "p0", None);
+            bench.view.verdicts = Some(Verdicts::new());
+            bench.gateway = Gateway::new(NOW, Run(run), bench.host());
+            bench.gateway.handle(NOW, Event::Attached);
+            bench.commit(paired(1), None);
+            bench.report(Report::Overview(Arc::new(healthy_overview())));
+            bench
+        });
+        let mut pair = Self { now: NOW, benches, carrier: Link::Up, has_lost_peer: false };
+        pair.run([Answered; 2], STEP * 100);
+        pair
+    }
+
+    /// Runs both gateways for `time`, and returns whether each is then cut off.
+    fn run(&mut self, reaches: [Reach; 2], time: Duration) -> [bool; 2] {
+        let end = self.now + time;
+        while self.now < end {
+            self.now += STEP;
+            for (at, reach) in reaches.into_iter().enumerate() {
+                self.step(at, reach);
+            }
+        }
+        self.benches.each_ref().map(|bench| bench.gateway.is_cut_off())
+    }
+
+    fn step(&mut self, at: usize, reach: Reach) {
+        let (now, vtep) = (self.now, name("hv"));
+        let is_down = at == 1 && self.has_lost_peer;
+        let peers = &[Peer { name: &vtep, is_watched: is_down, is_up: !is_down }];
+        let carrier = if at == 0 { self.carrier } else { Link::Up };
+        let underlay = Underlay { carrier, peers, is_answered: true, reach, controller: Link::Up };
+        self.benches[at].gateway.handle(now, Event::Underlay(underlay));
+        let mut actions = self.benches[at].gateway.handle(now, Event::Claims(&[]));
+        let mut to = 1 - at;
+        while !actions.is_empty() {
+            let claims = actions.into_iter().filter_map(|action| match action {
+                Action::SendClaim(outgoing) => Some((
+                    Source::Management,
+                    Received { claim: outgoing.claim, is_authentic: true },
+                )),
+                _ => None,
+            });
+            let claims: Vec<_> = claims.collect();
+            actions = self.benches[to].gateway.handle(now, Event::Claims(&claims));
+            to = 1 - to;
+        }
+    }
+
+    fn is_silent(&self) -> bool {
+        self.benches[0].gateway.is_underlay_silent()
+    }
+}
+
+fn limit() -> Duration {
+    Timing::default().underlay_silent()
+}
+
+#[test]
+fn silent_gateway_steps_back_at_the_time_limit_and_returns_with_an_answer() {
+    let mut pair = Pair::new();
+    assert_eq!(pair.run([Silent, Answered], limit().saturating_sub(STEP)), [false; 2]);
+    assert_eq!(pair.run([Silent, Answered], STEP), [true, false]);
+    assert_eq!(pair.run([Silent, Silent], limit() * 2), [true, false], "nothing moves back");
+    assert_eq!(pair.run([Answered, Silent], STEP), [false; 2]);
+}
+
+#[test]
+fn gateway_stays_unless_its_sibling_has_answers_all_the_time() {
+    let mut pair = Pair::new();
+    for sibling in [Silent, Unknown, Silent] {
+        assert_eq!(pair.run([Silent, Answered], limit() * 3 / 4), [false; 2]);
+        assert_eq!(pair.run([Silent, sibling], limit() / 2), [false; 2]);
+    }
+    assert_eq!(pair.run([Silent, Silent], limit() * 2), [false; 2]);
+    assert!(!pair.is_silent());
+}
+
+#[test]
+fn stall_does_not_count_as_silence() {
+    let mut pair = Pair::new();
+    pair.run([Silent, Answered], STEP);
+    for _ in 0..1000 {
+        pair.now += STEP;
+        pair.step(1, Answered);
+    }
+    assert_eq!(pair.run([Silent, Answered], limit() / 2), [false; 2]);
+}
+
+#[test]
+fn silent_gateway_names_the_fault_but_stays_while_its_sibling_is_drained() {
+    let mut pair = Pair::new();
+    pair.benches[1].gateway.handle(pair.now, Event::Set(Setting::Drained(true)));
+    assert_eq!(pair.run([Silent, Answered], limit() * 2), [false; 2]);
+    assert!(pair.is_silent());
+
+    pair.benches[1].gateway.handle(pair.now, Event::Set(Setting::Drained(false)));
+    assert_eq!(pair.run([Silent, Answered], STEP * 2), [true, false]);
+}
+
+#[test]
+fn underlay_without_carrier_is_not_called_silent() {
+    let mut pair = Pair { carrier: Link::Down, ..Pair::new() };
+    pair.run([Silent, Answered], limit() * 2);
+    assert!(!pair.is_silent());
+}
+
+#[test]
+fn gateway_with_answers_does_not_step_back_for_a_silent_one() {
+    let mut pair = Pair { has_lost_peer: true, ..Pair::new() };
+    assert_eq!(pair.run([Answered; 2], limit()), [false, true]);
+    assert_eq!(pair.run([Silent, Answered], limit() + STEP), [true, false]);
+}
