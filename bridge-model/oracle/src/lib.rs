@@ -47,7 +47,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use bridge_model::catalog::reason::DropReason;
+use bridge_model::catalog::reason::{DropReason, PuntReason};
 use bridge_model::compile::{BridgePortKey, Domain, HostView, Scope};
 use bridge_model::topology::{Ageing, LinkKey, StormControl, Topology};
 use bridge_model::types::{IndividualMac, InterfaceId, MacAddr, Name, VlanId};

@@ -194,6 +194,55 @@ fn underlay_link_cannot_share_its_vlan_with_a_port() {
 }
 
 #[test]
+fn underlay_link_on_a_lag_cannot_share_its_vlan_with_the_trunk() {
+    let site = |link: &str, trunk: &str| {
+        let trunks = format!("trunks: [{{name: t, gatewayBridge: gw, lag: l, {trunk}}}]");
+        let others = format!("{}\n{trunks}", lag("up0"));
+        underlay(&format!("{{{link}, addresses: 192.0.2.1/24}}"), &others)
+    };
+    let cases = [
+        ("a native VLAN", site("lag: §l", "native: 5"), "underlay_untagged_taken"),
+        ("allowed", site("lag: l, vlan: §40", "allowed: [40]"), "underlay_vlan_taken"),
+        ("service tags", site("lag: l, vlan: §40", "tpid: 0x88a8"), "underlay_tpid"),
+    ];
+    check(&cases, true);
+    for text in [site("lag: l", "allowed: [40]"), site("lag: l, vlan: 40", "native: 5")] {
+        let site = accepted(&text);
+        assert_eq!(accepted(&to_yaml(&site)), site);
+    }
+}
+
+#[test]
+fn underlay_lag_belongs_to_one_host_and_carries_no_mlag_trunk() {
+    let on = |others: &str| underlay("{lag: §l, addresses: 192.0.2.1/24}", others);
+    let shared =
+        "lags: [{name: l, members: [{host: a, interface: up0}, {host: b, interface: up0}]}]";
+    let shared = on(shared).replace("hosts: [", "hosts: [{name: b}, ");
+    let mlag = on(&format!("{}\ntrunks: [{{name: t, gatewayBridge: gw, lag: l}}]", lag("up0")));
+    let cases = [
+        ("no members", on("lags: [{name: l, members: []}]"), "underlay_lag_empty"),
+        ("two hosts", shared, "underlay_lag_shared"),
+        ("mode mlag", mlag.replace("{name: gw}", "{name: gw, mode: mlag}"), "underlay_beside_mlag"),
+    ];
+    check(&cases, true);
+}
+
+#[test]
+fn underlay_link_names_either_an_interface_or_a_lag() {
+    let site = |links: &str| underlay(links, &lag("up1"));
+    let alike = "{interface: l, addresses: 192.0.2.1/24}, {lag: §l, addresses: 198.51.100.1/24}";
+    let cases = [
+        ("both", site("{interface: up0, lag: §l, addresses: 192.0.2.1/24}"), "value"),
+        ("neither", site("{§addresses: 192.0.2.1/24}"), "missing_key"),
+        ("the same name", site(alike), "underlay_twice"),
+    ];
+    check(&cases, false);
+    let errors =
+        parse("site.yaml", &site("{interface: up1, addresses: 192.0.2.1/24}")).unwrap_err();
+    assert_eq!(errors.iter().next().unwrap().help, "write `lag: l` in place of `interface: up1`");
+}
+
+#[test]
 fn kernel_tap_is_exclusive_to_one_underlay_link() {
     let kernel = |others: String| {
         underlay("{interface: up0, addresses: 192.0.2.1/24, kernel: §tap0}", &others)

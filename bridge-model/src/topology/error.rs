@@ -33,7 +33,10 @@ site_errors! {
     } = "in_use",
         meaning: "An object cannot be removed while another one refers to it.",
         message: ("{object}: in use by {other}"),
-        help: ("delete that object first, or both in one change"),
+        help: ("{}", match other.kind {
+            Kind::Host => "take the `underlay` of that host off the LAG first, or delete both in one change",
+            _ => "delete that object first, or both in one change",
+        }),
         spot: FieldPath::of("name"), other: Some(other);
     PortNameTaken {
         /// The access port or tunnel.

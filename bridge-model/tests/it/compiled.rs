@@ -7,6 +7,7 @@ mod overlay;
 mod properties;
 mod transit;
 mod underlay_interfaces;
+mod underlay_lags;
 
 use bridge_model::compile::{
     BridgePortKey, BridgePortRoute, Class, CompileError, Domain, Location, Numbering, PushTags,

@@ -37,6 +37,7 @@ use crate::underlay::AtomicPeer;
 
 /// The ingress side of the underlay.
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags that select fast paths")]
 pub(crate) struct UnderlayImage {
     /// The underlay links, indexed by [`UnderlayId`].
     links: Box<[LinkImage]>,

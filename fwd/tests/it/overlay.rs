@@ -13,6 +13,7 @@ mod standby;
 mod storms;
 mod suppression;
 mod traces;
+mod underlay_lags;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -44,7 +45,7 @@ pub(crate) fn frame(random: &mut Random, bench: &Bench) -> Vec<u8> {
     if random.one_in(3) {
         return inner::frame(random);
     }
-    outer::frame(random, &bench.underlay, &bench.view).1
+    outer::frame(random, &bench.underlay).1
 }
 
 /// Randomly resolves or loses next hops, takes a peer down or up, and adds a neighbour entry.
@@ -237,7 +238,7 @@ impl Pair {
 
     fn frame(&self, random: &mut Random) -> (InterfaceId, Vec<u8>) {
         if random.one_in(2) {
-            return outer::frame(random, &self.bench.underlay, &self.bench.view);
+            return outer::frame(random, &self.bench.underlay);
         }
         (InterfaceId(random.below(usize::from(INTERFACES) + 1) as u16), inner::frame(random))
     }
@@ -475,7 +476,7 @@ fn run_random_bursts(seed: u64, isa: Isa) -> usize {
         while frames.len() < BURST {
             let frame = next_frame(&mut random, repeat, &frames, |random| {
                 let frame = (0..20).find_map(|_| {
-                    let (at, frame) = outer::frame(random, &pair.bench.underlay, &pair.bench.view);
+                    let (at, frame) = outer::frame(random, &pair.bench.underlay);
                     (at == interface).then_some(frame)
                 });
                 let frame = frame.filter(|_| !random.one_in(6));

@@ -248,3 +248,16 @@ fn inactive_static_mac_is_explained_by_its_ports_fault() {
     case.check(&[&["PORT_WAITING accessPorts/p9", &inactive]]);
     case.check(&[&["LINK_DOWN trunks/t1"], &[&inactive]]);
 }
+
+#[test]
+fn lag_explains_its_underlay_link_only_when_it_is_down() {
+    let on_lag = SITE.replacen("{interface: up0,", "{lag: bond, vlan: 39,", 1);
+    let case = Case { site: compiled(&on_lag), ..Case::new() }.out("eth2", WhyNot::NoPartner);
+    case.check(&[&["LAG_MEMBER_OUT lags/bond"], &["TUNNEL_NO_ROUTE hosts/gw-b"]]);
+    case.check(&[&[
+        "LAG_MEMBER_OUT lags/bond",
+        "LINK_DOWN %bond:39",
+        "LINK_DOWN trunks/t2",
+        "TUNNEL_NO_ROUTE hosts/gw-b",
+    ]]);
+}

@@ -3,7 +3,7 @@
 
 use std::net::IpAddr;
 
-use bridge_model::compile::{Encapsulation, HostView, UnderlayLinkTable, UnderlayTable};
+use bridge_model::compile::{Encapsulation, UnderlayLinkTable, UnderlayTable};
 use bridge_model::types::{InterfaceId, MacAddr, Tpid, VlanId, VlanTag, Vni};
 use wire::checksum::internet;
 use wire::ethernet;
@@ -43,11 +43,7 @@ fn parse(text: &str) -> IpAddr {
 
 /// Returns a random underlay frame for this host and its ingress interface. Without an underlay link, returns any frame
 /// on any interface.
-pub(super) fn frame(
-    random: &mut Random,
-    underlay: &UnderlayTable,
-    view: &HostView,
-) -> (InterfaceId, Vec<u8>) {
+pub(super) fn frame(random: &mut Random, underlay: &UnderlayTable) -> (InterfaceId, Vec<u8>) {
     if underlay.links.is_empty() || random.one_in(40) {
         return (InterfaceId(random.below(8) as u16), inner::frame(random));
     }
@@ -57,7 +53,7 @@ pub(super) fn frame(
     {
         return (kernel, from_kernel(random, &link));
     }
-    let (mut addr, load) = addressing(random, underlay, &link, view);
+    let (mut addr, load) = addressing(random, underlay, &link);
     if random.one_in(60) {
         addr.interface = InterfaceId(random.below(8) as u16);
     }
@@ -73,7 +69,6 @@ fn addressing(
     random: &mut Random,
     underlay: &UnderlayTable,
     link: &UnderlayLinkTable,
-    view: &HostView,
 ) -> (Addressing, Payload) {
     let mut load = match random.below(16) {
         0 => Payload::Udp { port: random.pick(&[3784, 4784, 53, 4789, 8472]) },
@@ -130,7 +125,7 @@ fn addressing(
     if source.is_ipv4() != destination.is_ipv4() {
         source = parse(if destination.is_ipv4() { REMOTES[0] } else { REMOTES[7] });
     }
-    let own = view.interface(link.interface).map_or(MacAddr::ZERO, |view| view.mac);
+    let own = link.mac;
     let vlan = link.vlan.map(VlanId::get);
     let mut addr = Addressing { interface: link.interface, own, vlan, source, destination, vni };
     if random.one_in(6) {

@@ -107,7 +107,7 @@ fn frame_for_port(random: &mut Random, bench: &Bench) -> Option<(InterfaceId, Ve
 
 fn arrival(random: &mut Random, bench: &Bench) -> (InterfaceId, Vec<u8>) {
     let found = match random.below(4) {
-        0 => Some(outer::frame(random, &bench.underlay, &bench.view)),
+        0 => Some(outer::frame(random, &bench.underlay)),
         1 => None,
         _ => frame_for_port(random, bench),
     };

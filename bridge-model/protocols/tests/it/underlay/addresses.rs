@@ -60,6 +60,19 @@ fn rfc_4861_section_7_1_invalid_messages_are_discarded() {
 }
 
 #[test]
+fn addresses_are_announced_when_the_link_moves_to_another_lag_member() {
+    for family in BOTH {
+        let (mut world, _, _) = alone(family);
+        world.run(10 * S);
+        world.clear();
+        let moved = world.now;
+        world.hosts[0].machine.announce_again(moved, UnderlayId(0));
+        world.run(MS);
+        assert_eq!(times(&world, is_announcement).first(), Some(&moved));
+    }
+}
+
+#[test]
 fn arp_requests_are_answered_only_for_our_addresses() {
     let (mut world, table, _) = alone(4);
     let ask = |target: &str, sender: &str| {

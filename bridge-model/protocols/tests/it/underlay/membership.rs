@@ -157,6 +157,15 @@ fn groups_are_rejoined_on_link_up_and_left_on_shutdown() {
 }
 
 #[test]
+fn groups_are_rejoined_when_the_link_moves_to_another_lag_member() {
+    for family in BOTH {
+        let mut world = member(&joining(family, 1));
+        world.hosts[0].machine.announce_again(world.now, UnderlayId(0));
+        assert_eq!(reports(&mut world, MS), [(group(family, 0), RecordKind::Join)]);
+    }
+}
+
+#[test]
 fn query_is_answered_once_within_its_response_time_for_the_queried_groups() {
     for family in BOTH {
         let mut world = member(&joining(family, 2));
