@@ -6,6 +6,7 @@
 //!              |-----> leases: the heartbeat thread
 //!              `-----> transport: gRPC between members ---> cluster-security: certificates, TLS
 //!   metrics ---> host
+//!   api, host ---> intake: the memory of requests
 //! ```
 //!
 //! A standalone host is a cluster of one, and needs nothing else.
@@ -19,6 +20,7 @@ pub mod command_line;
 pub mod control_socket;
 pub mod host;
 pub mod inbox;
+pub mod intake;
 pub mod leases;
 pub mod logging;
 pub mod metrics;

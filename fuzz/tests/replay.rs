@@ -100,6 +100,11 @@ fn http2_authority_fuzz_corpus_passes() {
 }
 
 #[test]
+fn grpc_request_fuzz_corpus_passes() {
+    replay_seeded(fuzz::grpc, "grpc");
+}
+
+#[test]
 fn rest_api_fuzz_corpus_passes() {
     let server = fuzz::Rest::start();
     replay_seeded(|input| server.request(input), "rest");

@@ -10,6 +10,10 @@ pub const APPLY_REQUEST_BYTES: usize = DOCUMENT_BYTES + (8 << 20);
 /// The largest request of any other method.
 pub const REQUEST_BYTES: usize = (8 << 20) + (64 << 10);
 
+/// The most memory that one gRPC request may take once it is decoded. Each element of a list or map counts with its
+/// size.
+pub const DECODED_REQUEST_BYTES: usize = 128 << 20;
+
 /// The largest response unless the client asks otherwise: the default receive limit of gRPC libraries.
 pub const ANSWER_BYTES: usize = 4 << 20;
 

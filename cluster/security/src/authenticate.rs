@@ -246,13 +246,14 @@ fn is_cross_site_write<B>(request: &Request<B>) -> bool {
         && site.is_some_and(|site| site == "cross-site" || site == "same-site")
 }
 
-fn is_grpc(headers: &HeaderMap) -> bool {
+/// Whether the request with these headers is gRPC. Any other is REST.
+pub fn is_grpc(headers: &HeaderMap) -> bool {
     let kind = headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
     kind.is_some_and(|kind| kind.starts_with("application/grpc"))
 }
 
 /// Formats a refusal for the client: a gRPC status, or a REST error in JSON.
-fn refusal(failure: Failure, grpc: bool) -> Response<Body> {
+pub fn refusal(failure: Failure, grpc: bool) -> Response<Body> {
     if grpc {
         return Status::from(failure).into_http();
     }

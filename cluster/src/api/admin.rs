@@ -13,6 +13,7 @@ use proto::failure::Failure;
 use proto::field;
 use proto::v1;
 use proto::v1::gateway_cluster_server::GatewayCluster;
+use tokio::sync::Mutex;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -43,13 +44,15 @@ pub struct ClusterService {
     backend: Arc<dyn Backend>,
     host: Arc<dyn LocalHost>,
     access: AccessControl,
+    /// Held during a restore, which keeps a whole snapshot in memory.
+    restoring: Arc<Mutex<()>>,
 }
 
 impl ClusterService {
     /// Creates the service for the member `backend` on `host`. Changes are recorded in `audit`.
     pub fn new(backend: Arc<dyn Backend>, host: Arc<dyn LocalHost>, audit: Option<Audit>) -> Self {
         let access = AccessControl { backend: Arc::clone(&backend), audit };
-        Self { backend, host, access }
+        Self { backend, host, access, restoring: Arc::default() }
     }
 
     /// The conditions of this host.
@@ -197,6 +200,10 @@ impl GatewayCluster for ClusterService {
     ) -> Result<Response<v1::RestoreResponse>, Status> {
         let (_, extensions, mut chunks) = request.into_parts();
         let work = async |author| {
+            let _restoring = self.restoring.try_lock().map_err(|_| {
+                let why = "another restore is in progress on this member: wait for it to end";
+                Failure::new(v1::ErrorReason::Overloaded, why)
+            })?;
             let collected = snapshot::collect(&mut chunks).await?;
             snapshot::restore(&*self.backend, &*self.host, author, collected).await
         };

@@ -21,6 +21,7 @@ mod caller;
 mod config;
 mod credentials;
 mod failures;
+mod front;
 mod health;
 mod page;
 mod readiness;

@@ -2,7 +2,6 @@
 //! validation and access control are left to the services.
 
 mod body;
-mod bounded;
 mod openapi;
 mod query;
 mod routes;
@@ -10,12 +9,12 @@ mod routes;
 use std::sync::LazyLock;
 
 use axum::Router;
-use axum::body::{Body, Bytes};
+use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::rejection::RawPathParamsRejection;
 use axum::extract::{Path, RawPathParams, Request as HttpRequest, State};
 use axum::http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, ETAG, HeaderValue, IF_MATCH};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Response};
 use bridge_model::text::Quoted;
@@ -25,7 +24,6 @@ use cluster_security::json::{error, error_body, response};
 use prost::{Message, Name};
 use proto::failure::Failure;
 use proto::field::bad;
-use proto::limits::{APPLY_REQUEST_BYTES, REQUEST_BYTES};
 use proto::v1;
 use proto::v1::gateway_cluster_server::GatewayCluster as _;
 use proto::v1::gateway_config_server::GatewayConfig as _;
@@ -75,6 +73,7 @@ pub(super) fn router(config: ConfigService, cluster: ClusterService, relay: Rela
         .fold(Router::new(), |router, route| router.route(route.path, route.handler))
         .route_layer(from_fn(require_utf8_path))
         .method_not_allowed_fallback(wrong_method)
+        .fallback(unknown_path)
         .with_state(Services { config, cluster, relay })
 }
 
@@ -83,15 +82,9 @@ pub(super) fn route_count() -> usize {
     routes::all().len()
 }
 
-/// Responds to an unknown path, with a gRPC status for gRPC clients and with JSON for others.
-pub(super) async fn unknown(request: HttpRequest) -> Response {
-    let kind = request.headers().get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
-    let path = request.uri().path();
-    if kind.is_some_and(|kind| kind.starts_with("application/grpc")) {
-        return Status::unimplemented(format!("there is no method {path}")).into_http();
-    }
+async fn unknown_path(uri: Uri) -> Response {
+    let path = uri.path();
     let message = format!("there is nothing at {path}: resources are at /v1/<collection>/<name>");
-    read_to_end(request.into_body()).await;
     error(&Status::not_found(message))
 }
 
@@ -104,7 +97,6 @@ async fn require_utf8_path(
     if parameters.is_ok() {
         return next.run(request).await;
     }
-    read_to_end(request.into_body()).await;
     error(&bad("path", &"its percent-encoded bytes are not UTF-8").into())
 }
 
@@ -139,10 +131,10 @@ fn message(answer: &tonic::Response<impl Serialize>) -> HandlerResult {
     json(StatusCode::OK, answer.get_ref())
 }
 
-/// Splits an HTTP request into its head and its body of at most `body_limit` bytes.
-async fn split_request(request: HttpRequest, body_limit: usize) -> Result<(Parts, Bytes), Status> {
+/// Splits an HTTP request into its head and its body, which [`super::front`] has received and limited.
+async fn split_request(request: HttpRequest) -> Result<(Parts, Bytes), Status> {
     let (parts, body) = request.into_parts();
-    Ok((parts, bounded::read(body, body_limit).await?))
+    Ok((parts, to_bytes(body, usize::MAX).await.map_err(|why| bad("body", &why))?))
 }
 
 /// Handles a request whose body is the request message.
@@ -150,7 +142,7 @@ async fn handle_post<T: DeserializeOwned + Name, A: Serialize>(
     request: HttpRequest,
     method: impl AsyncFnOnce(Request<T>) -> Result<tonic::Response<A>, Status>,
 ) -> HandlerResult {
-    let (parts, bytes) = split_request(request, REQUEST_BYTES).await?;
+    let (parts, bytes) = split_request(request).await?;
     message(&method(service_request(&parts, body(&bytes)?)).await?)
 }
 
@@ -179,7 +171,7 @@ where
 }
 
 async fn apply(State(services): State<Services>, request: HttpRequest) -> HandlerResult {
-    let (parts, bytes) = split_request(request, APPLY_REQUEST_BYTES).await?;
+    let (parts, bytes) = split_request(request).await?;
     let query = Query::new(&parts)?;
     let is_yaml = |kind: &HeaderValue| kind.to_str().is_ok_and(|kind| kind.contains("yaml"));
     let request = if parts.headers.get(CONTENT_TYPE).is_some_and(is_yaml) {
@@ -320,7 +312,7 @@ async fn create(
     request: HttpRequest,
 ) -> HandlerResult {
     kind(&collection)?;
-    let (parts, bytes) = split_request(request, REQUEST_BYTES).await?;
+    let (parts, bytes) = split_request(request).await?;
     let query = Query::new(&parts)?;
     let resource: v1::Resource = body(&bytes)?;
     let is_elsewhere = !resource.name.is_empty()
@@ -346,7 +338,7 @@ async fn update(
     Path((collection, id)): Path<(String, String)>,
     request: HttpRequest,
 ) -> HandlerResult {
-    let (parts, bytes) = split_request(request, REQUEST_BYTES).await?;
+    let (parts, bytes) = split_request(request).await?;
     let query = Query::new(&parts)?;
     let mut resource: v1::Resource = body(&bytes)?;
     let name = format!("{collection}/{id}");

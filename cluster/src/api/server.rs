@@ -6,7 +6,10 @@ use std::os::unix::net::UnixListener;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::middleware::from_fn_with_state;
+use axum::Router;
+use axum::http::Uri;
+use axum::middleware::{from_fn, from_fn_with_state};
+use axum::response::Response;
 use cluster_security::accept::{self, Kind, Refusals};
 use cluster_security::audit::Audit;
 use cluster_security::authenticate::Authenticator;
@@ -14,9 +17,7 @@ use cluster_security::connection::Connection;
 use futures_util::TryStreamExt as _;
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
-use proto::limits::{
-    APPLY_REQUEST_BYTES, CONNECTIONS, LARGEST_ANSWER_BYTES, REQUEST_BYTES, STREAMS,
-};
+use proto::limits::{CONNECTIONS, LARGEST_ANSWER_BYTES, STREAMS};
 use proto::v1::gateway_cluster_server::GatewayClusterServer;
 use proto::v1::gateway_config_server::GatewayConfigServer;
 use proto::v1::gateway_credentials_server::GatewayCredentialsServer;
@@ -26,6 +27,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
 use tokio_stream::Stream;
 use tokio_stream::wrappers::UnixListenerStream;
+use tonic::Status;
 use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic::transport::server::Connected as _;
@@ -36,7 +38,7 @@ use tower::Layer as _;
 use super::credentials::CredentialsService;
 use super::readiness::ReadinessService;
 use super::{
-    Backend, ClusterService, ConfigService, LocalHost, Relay, authority, relay, rest, web,
+    Backend, ClusterService, ConfigService, LocalHost, Relay, authority, front, relay, rest, web,
 };
 
 /// Maximum number of streams that a client may reset before they are accepted. More count as a rapid-reset attack
@@ -48,19 +50,25 @@ const HEADERS: u32 = 16 * 1024;
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
 /// Timeout for the reply to a keepalive ping.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
-/// Maximum time until a response begins.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Adds generated gRPC servers to `Routes`, and lifts their default limit of 4 MiB: the API applies its own limits
+/// before a request reaches a server. It is a macro because the servers share no trait for this.
+#[macro_export]
+macro_rules! add_services {
+    ($routes:expr, $($server:expr),+ $(,)?) => {
+        $routes$(.add_service($server.max_decoding_message_size(usize::MAX)))+
+    };
+}
 
 /// The services and their middleware. A process has one instance, shared by all listeners.
 #[derive(Clone, Debug)]
 pub struct Api {
     config: ConfigService,
-    cluster: ClusterService,
     authenticator: Authenticator,
     health: HealthReporter,
     stopping: Arc<watch::Sender<bool>>,
     names: Arc<[String]>,
-    routes: Routes,
+    routes: Router,
     relay: Relay,
 }
 
@@ -99,10 +107,24 @@ fn reflection_descriptors() -> io::Result<Vec<u8>> {
     Ok(set.encode_to_vec())
 }
 
+/// Puts the middleware in front of the gRPC services and the REST routes.
+fn router(services: Routes, rest: Router, relay: &Relay, authenticator: &Authenticator) -> Router {
+    let by_host = from_fn_with_state(relay.clone(), relay::route_by_host);
+    // The fallback comes first, so that a witness also relays the methods that it lacks.
+    let grpc = services.into_axum_router().fallback(unknown_method).layer(by_host);
+    let authenticated = authenticator.layer().layer(front::router(grpc.with_state(()), rest));
+    // Only the files of the web page need no credential.
+    web::router().fallback_service(authenticated).layer(from_fn(front::refuse_grpc_timeout))
+}
+
+async fn unknown_method(uri: Uri) -> Response {
+    Status::unimplemented(format!("there is no method {}", uri.path())).into_http()
+}
+
 impl Api {
     /// Creates the services of the member `backend` on `host`. Changes are recorded in `audit`. `extra` builds further
-    /// services, which make their changes through the config service; `extra_names` are their full names, for health
-    /// checks.
+    /// services with [`add_services!`](crate::add_services), which make their changes through the config service;
+    /// `extra_names` are their full names, for health checks.
     ///
     /// # Errors
     /// Fails if the protobuf descriptors are invalid.
@@ -142,29 +164,22 @@ impl Api {
                 // The message types of error details.
                 .register_encoded_file_descriptor_set(tonic_types::pb::FILE_DESCRIPTOR_SET)
         };
-        let config_server = |request_bytes| {
+        let services = add_services!(
+            extra(&config),
             GatewayConfigServer::new(config.clone())
-                .max_decoding_message_size(request_bytes)
-                .max_encoding_message_size(LARGEST_ANSWER_BYTES)
-        };
-        let cluster_server =
-            GatewayClusterServer::new(cluster.clone()).max_decoding_message_size(REQUEST_BYTES);
-        let routes = extra(&config)
-            .add_service(config_server(REQUEST_BYTES))
-            .add_service(cluster_server)
-            .add_service(GatewayCredentialsServer::new(credentials))
-            .add_service(GatewayReadinessServer::new(ReadinessService::new(config.clone())))
-            .add_service(health_service)
-            .add_service(reflection().build_v1().map_err(invalid)?)
-            .add_service(reflection().build_v1alpha().map_err(invalid)?);
-        // Only `Apply` may be this large, because other messages expand many times when decoded.
-        let apply = config_server(APPLY_REQUEST_BYTES);
-        let routes =
-            routes.into_axum_router().route_service("/sluice.v1.GatewayConfig/Apply", apply);
-        let routes = Routes::from(routes);
-        let relay = Relay::new(backend, routes.clone());
+                .max_encoding_message_size(LARGEST_ANSWER_BYTES),
+            GatewayClusterServer::new(cluster.clone()),
+            GatewayCredentialsServer::new(credentials),
+            GatewayReadinessServer::new(ReadinessService::new(config.clone())),
+            health_service,
+            reflection().build_v1().map_err(invalid)?,
+            reflection().build_v1alpha().map_err(invalid)?,
+        );
+        let relay = Relay::new(backend, services.clone());
+        let rest = rest::router(config.clone(), cluster, relay.clone());
+        let routes = router(services, rest, &relay, &authenticator);
         let stopping = Arc::new(stopping);
-        Ok(Self { config, cluster, authenticator, health, stopping, names, routes, relay })
+        Ok(Self { config, authenticator, health, stopping, names, routes, relay })
     }
 
     /// Number of requests refused because the caller was unauthenticated or its role did not allow them.
@@ -210,14 +225,6 @@ impl Api {
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
         O: Clone + Unpin + Send + Sync + 'static,
     {
-        let rest = rest::router(self.config.clone(), self.cluster.clone(), self.relay.clone());
-        // An unknown path gets a gRPC or a REST error, depending on the request.
-        let routes = self.routes.clone().into_axum_router().fallback(rest::unknown);
-        let routes =
-            routes.layer(from_fn_with_state(self.relay.clone(), relay::route_by_host)).merge(rest);
-        // Only the files of the web page need no credential.
-        let authenticated = self.authenticator.layer().layer(routes.with_state::<()>(()));
-        let routes = web::router().fallback_service(authenticated);
         let (stop, mut stopped) = watch::channel(false);
         let slots = Arc::new(Semaphore::new(CONNECTIONS));
         // When all slots are taken, new connections wait in the kernel's listen backlog.
@@ -228,15 +235,15 @@ impl Api {
                 Ok(connection)
             }
         });
+        // A timeout set here would answer REST requests with status 200.
         let router = Server::builder()
             .accept_http1(true)
-            .timeout(REQUEST_TIMEOUT)
             .max_concurrent_streams(STREAMS)
             .http2_max_pending_accept_reset_streams(Some(PENDING_RESETS))
             .http2_max_header_list_size(HEADERS)
             .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
             .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
-            .add_routes(Routes::from(routes));
+            .add_routes(Routes::from(self.routes.clone()));
         let task = tokio::spawn(router.serve_with_incoming_shutdown(incoming, async move {
             // A dropped sender also means stop.
             let _ = stopped.wait_for(|stop| *stop).await;

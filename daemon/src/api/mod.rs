@@ -105,16 +105,19 @@ pub async fn serve(
         let lags = LagService::new(Arc::clone(&readers));
         let state = StateService::new(readers, control, config.clone(), Arc::clone(&registry));
         let interfaces = InterfaceService::new(Arc::clone(&registry), config.clone());
-        Routes::new(GatewayStateServer::new(state))
-            .add_service(GatewayEventsServer::new(events))
-            .add_service(GatewayCaptureServer::new(capture))
-            .add_service(GatewayCountersServer::new(counters))
-            .add_service(GatewayFabricServer::new(fabric))
-            .add_service(GatewayLagsServer::new(lags))
-            .add_service(GatewayRecoveryServer::new(recovery))
-            .add_service(GatewayInterfacesServer::new(interfaces))
-            .add_service(GatewaySuppressionServer::new(suppression))
-            .add_service(GatewayTraceServer::new(trace))
+        cluster::add_services!(
+            Routes::default(),
+            GatewayStateServer::new(state),
+            GatewayEventsServer::new(events),
+            GatewayCaptureServer::new(capture),
+            GatewayCountersServer::new(counters),
+            GatewayFabricServer::new(fabric),
+            GatewayLagsServer::new(lags),
+            GatewayRecoveryServer::new(recovery),
+            GatewayInterfacesServer::new(interfaces),
+            GatewaySuppressionServer::new(suppression),
+            GatewayTraceServer::new(trace),
+        )
     };
     let audit = cluster.audit();
     let api = Api::new(Arc::new(cluster.clone()), local, audit, routes, &SERVICES).await?;

@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use bridge_model::replicated::{Action, Answer, Author, Refusal, Replicated};
 use bridge_model::topology::Topology;
+use prost::Name as _;
 use proto::failure::Failure;
 use proto::limits::SNAPSHOT_BYTES;
-use proto::replicated;
 use proto::v1::{self, ErrorReason};
+use proto::{cluster, replicated};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -15,6 +16,7 @@ use tonic::{Status, Streaming};
 
 use super::super::config::check_capacity;
 use super::super::{Backend, LocalHost};
+use crate::intake::{DECODED_STATE_BYTES, decoded_size};
 
 /// Maximum chunk size, in bytes.
 const CHUNK_BYTES: usize = 256 * 1024;
@@ -78,6 +80,8 @@ pub(super) async fn collect(
     if Sha256::digest(&bytes).as_slice() != digest.as_ref() {
         return Err(invalid("it does not match its digest"));
     }
+    decoded_size(&cluster::State::full_name(), &bytes, DECODED_STATE_BYTES)
+        .map_err(|why| invalid(Failure::from(why)))?;
     let state = replicated::decode_state(&bytes).map_err(invalid)?;
     Ok(Collected { site: state.topology, validate_only })
 }

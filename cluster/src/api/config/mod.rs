@@ -23,7 +23,7 @@ use proto::field::{self, bad};
 use proto::resource;
 use proto::v1::batch_change_request::step::Step;
 use proto::v1::{self, ErrorReason};
-use tokio::sync::watch as channel;
+use tokio::sync::{Semaphore, watch as channel};
 use tonic::{Extensions, Response, Status};
 
 pub(super) use self::change::check_capacity;
@@ -39,6 +39,9 @@ use cluster_security::audit::{Audit, Audited};
 
 /// Maximum attempts of a masked update whose object changes concurrently.
 const ATTEMPTS: usize = 8;
+/// Maximum number of site documents that are parsed at once. With aliases, even a short one can take much memory.
+const PARSERS: usize = 2;
+static PARSER_SLOTS: Semaphore = Semaphore::const_new(PARSERS);
 /// Allowed range of the timeout of a commit-confirmed change.
 const CONFIRM_TIMEOUT_RANGE: std::ops::RangeInclusive<Duration> =
     Duration::from_secs(1)..=Duration::from_secs(24 * 3600);
@@ -204,7 +207,11 @@ impl ConfigService {
         let text = request.document.clone();
         let (prune, allow_empty) = (request.prune, request.allow_empty);
         let (site, host) = (Arc::clone(&state.topology), Arc::clone(&self.changer.host));
+        let slot = PARSER_SLOTS.acquire().await;
+        let slot = slot.map_err(|error| Failure::new(ErrorReason::Internal, error.to_string()))?;
         in_background(move || {
+            // The thread keeps the slot, because it runs on if the client gives up.
+            let _slot = slot;
             if !prune {
                 return document::read_part(&source, &text, &site);
             }

@@ -165,3 +165,19 @@ async fn no_leader_error_has_retry_after() {
     let retry = details.iter().find_map(|detail| detail["retryDelay"].as_str());
     assert_eq!(retry, Some("1.000s"), "{refused}");
 }
+
+#[tokio::test]
+async fn rest_request_never_gets_a_grpc_answer() {
+    let served = serve().await;
+    for (head, expected) in [
+        ("POST /sluice.v1.GatewayConfig/Apply\ncontent-type: application/json", 404),
+        ("GET /sluice.v1.GatewayConfig/Nothing", 404),
+        ("GET /grpc.health.v1.Health/Check", 404),
+        ("GET /nothing\nsluice-host: gw-b", 404),
+        ("POST /v1:apply\ngrpc-timeout: 1n", 400),
+    ] {
+        let (code, headers, answer) = served.http(head, "").await;
+
+        assert_eq!((code, &answer["error"]["code"]), (expected, &json!(expected)), "{headers}");
+    }
+}

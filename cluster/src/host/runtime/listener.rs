@@ -4,6 +4,7 @@ use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use cluster_raft::transport::MESSAGE_BYTES;
 use cluster_security::accept::Refusals;
 use cluster_security::tls;
 use nix::sys::socket::{setsockopt, sockopt};
@@ -19,6 +20,7 @@ use crate::host::StartError;
 use crate::host::keys::Trust;
 use crate::host::membership::admission::Admission;
 use crate::host::state::Shared;
+use crate::intake;
 use crate::transport::relay;
 use crate::transport::server::{self, MemberInterceptor, PeerService, Serving};
 
@@ -100,6 +102,8 @@ fn serve(
     let relayed = RelayServer::new(RelayService(Arc::clone(shared)))
         .max_decoding_message_size(relay::REQUEST_BYTES);
     let relayed = InterceptedService::new(relayed, MemberInterceptor::new(me.cluster));
-    let routes = Routes::new(peers).add_service(admission).add_service(relayed);
+    // The requests of the other two services are too short to take much memory.
+    let peers = intake::for_members(Routes::new(peers), MESSAGE_BYTES);
+    let routes = peers.add_service(admission).add_service(relayed);
     Ok(server::serve(listener, config, refusals, routes))
 }
