@@ -3,12 +3,14 @@
 use std::cmp::Reverse;
 
 use bridge_model::catalog::reason::{DropReason, Severity};
+use bridge_model::replicated::ApiRole;
 use bridge_model::topology::{Topology, VlanSet};
 use bridge_model::types::{Name, VlanId};
+use cluster::security::Caller;
 use fwd::counters::{Owner, PortSlot};
 use proto::failure::Failure;
 use proto::{field, v1};
-use wire;
+use wire::ethernet::{HEADER_LEN, Header};
 
 use super::counters::since_clear;
 use super::ports::vid_counts;
@@ -23,6 +25,17 @@ const fn severity_rank(severity: Severity) -> u8 {
         Severity::Capacity => 2,
         Severity::Config => 1,
         Severity::Expected => 0,
+    }
+}
+
+/// Cuts each sample after its Ethernet header and tags, unless `caller` could also see frames through a mirror.
+pub(super) fn hide_payloads(response: &mut v1::ListDropsResponse, caller: Option<&Caller>) {
+    if caller.is_some_and(|caller| caller.role >= ApiRole::Provisioner) {
+        return;
+    }
+    for sample in response.drops.iter_mut().filter_map(|line| line.sample.as_mut()) {
+        let len = Header::parse(&sample.octets).map_or(HEADER_LEN, |it| it.payload_offset());
+        sample.octets.truncate(len);
     }
 }
 
@@ -147,4 +160,34 @@ pub(super) fn drops(
     });
     let drops = lines.into_iter().map(|(_, line)| line).collect();
     Ok(v1::ListDropsResponse { drops, clear_time: last_cleared.map(timestamp) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn visible(frame: &[u8], role: Option<ApiRole>) -> usize {
+        let sample = Some(v1::FrameSample { octets: frame.to_vec().into(), ..Default::default() });
+        let drops = vec![v1::Drop { sample, ..Default::default() }];
+        let mut response = v1::ListDropsResponse { drops, ..Default::default() };
+        let caller = role.map(|role| Caller { role, ..Caller::local("test") });
+        hide_payloads(&mut response, caller.as_ref());
+        response.drops[0].sample.as_ref().unwrap().octets.len()
+    }
+
+    #[test]
+    fn viewer_sees_a_sample_only_up_to_the_end_of_its_tags() {
+        for (tags, header_len) in [
+            (&[][..], 14),
+            (&[0x81, 0, 0, 9][..], 18),
+            (&[0x88, 0xa8, 0, 9, 0x81, 0, 0, 9][..], 22),
+        ] {
+            let frame = [&[2_u8; 12][..], tags, &[8, 0][..], &[0x55; 50][..]].concat();
+
+            assert_eq!(visible(&frame, Some(ApiRole::Viewer)), header_len);
+            assert_eq!(visible(&frame, None), header_len);
+            assert_eq!(visible(&frame, Some(ApiRole::Provisioner)), frame.len());
+        }
+        assert_eq!(visible(&[2; 5], Some(ApiRole::Viewer)), 5);
+    }
 }

@@ -223,8 +223,10 @@ impl GatewayState for StateService {
         &self,
         request: Request<v1::ListDropsRequest>,
     ) -> Result<Response<v1::ListDropsResponse>, Status> {
-        let request = request.into_inner();
-        Ok(Response::new(self.read(move |shared| drops::drops(shared, &request)).await??))
+        let (_, extensions, request) = request.into_parts();
+        let mut response = self.read(move |shared| drops::drops(shared, &request)).await??;
+        drops::hide_payloads(&mut response, extensions.get());
+        Ok(Response::new(response))
     }
 
     async fn get_accounting(
