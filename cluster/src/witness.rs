@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bridge_model::replicated::{MAX_ADDRESSES, MemberRole, WallTime};
+use bridge_model::text::escape_lines;
 use bridge_model::topology::{Topology, VlanSet};
 use bridge_model::types::{Name, Revision};
 use clap::Parser;
@@ -66,7 +67,7 @@ pub fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(why) => {
             // If stderr is closed, the exit code still reports the failure.
-            let _ = writeln!(io::stderr(), "sluice-witness: {why}");
+            let _ = writeln!(io::stderr(), "sluice-witness: {}", escape_lines(&why));
             ExitCode::FAILURE
         }
     }

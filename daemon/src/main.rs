@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::ops::ControlFlow;
 use std::process::ExitCode;
 
-use bridge_model::text::cut_long_words;
+use bridge_model::text::{cut_long_words, escape_lines};
 use cluster::logging;
 use daemon::drivers::link_watchdog;
 use daemon::startup::args::Args;
@@ -41,7 +41,8 @@ fn main() -> ExitCode {
     match result {
         Ok(exit) => exit.into(),
         Err(error) => {
-            let _ = writeln!(std::io::stderr(), "sluiced: {}", cut_long_words(&error.to_string()));
+            let message = escape_lines(&cut_long_words(&error.to_string()));
+            let _ = writeln!(std::io::stderr(), "sluiced: {message}");
             error.exit.into()
         }
     }

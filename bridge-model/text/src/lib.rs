@@ -9,7 +9,7 @@ mod excerpt;
 mod hex;
 mod spelling;
 
-use std::fmt;
+use std::fmt::{self, Write as _};
 
 pub use bit_rate::{BitRate, InvalidBitRate};
 pub use decode::{NotText, decode};
@@ -43,6 +43,37 @@ impl fmt::Display for Escaped<'_> {
         }
         f.pad(&escaped)
     }
+}
+
+/// Escapes text as [`Escaped`] does, but keeps its line feeds and tabs.
+#[must_use]
+pub fn escape_lines(text: &str) -> String {
+    let mut safe = String::with_capacity(text.len());
+    for c in text.chars() {
+        if needs_escape(c) && !matches!(c, '\n' | '\t') {
+            safe.extend(c.escape_default());
+        } else {
+            safe.push(c);
+        }
+    }
+    safe
+}
+
+/// Writes the characters that [`Escaped`] replaces as JSON's own escapes. Apart from line feeds they occur only inside
+/// strings, so the value of the document is unchanged.
+#[must_use]
+pub fn escape_json(document: &str) -> String {
+    let mut safe = String::with_capacity(document.len());
+    for c in document.chars() {
+        if c != '\n' && needs_escape(c) {
+            for unit in c.encode_utf16(&mut [0; 2]) {
+                _ = write!(safe, "\\u{unit:04x}");
+            }
+        } else {
+            safe.push(c);
+        }
+    }
+    safe
 }
 
 /// Whether [`Escaped`] replaces `c`. The joiners U+200C and U+200D stay: Persian and emoji need them.
@@ -129,6 +160,11 @@ mod tests {
             assert_eq!(Escaped(shown).to_string(), shown);
         }
         assert_eq!(format!("{:5}|", Escaped("a\n")), r"a\n  |");
+    }
+
+    #[test]
+    fn multi_line_text_keeps_its_layout() {
+        assert_eq!(escape_lines("a\u{202e}\n\tb\r"), "a\\u{202e}\n\tb\\r");
     }
 
     #[test]

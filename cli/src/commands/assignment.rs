@@ -6,12 +6,11 @@ use std::collections::BTreeMap;
 
 use bridge_model::replicated::Object;
 use bridge_model::site::{self, SiteErrors};
-use bridge_model::text::{Quoted, Shortened};
+use bridge_model::text::{Quoted, Shortened, escape_json};
 use bridge_model::topology::Kind;
 use serde_json::{Map, Value, json};
 
 use crate::failure::Failure;
-use crate::output::escaped_json;
 
 /// One `KEY=VALUE`.
 #[derive(Clone, Debug)]
@@ -117,7 +116,7 @@ pub(super) fn object(
     }
     let section = if kind == Kind::Failover { keys } else { json!([keys]) };
     let document = json!({ kind.collection(): section });
-    let site = site::parse_objects("arguments", &escaped_json(&document.to_string()))?;
+    let site = site::parse_objects("arguments", &escape_json(&document.to_string()))?;
     Ok(site.all_objects().pop())
 }
 

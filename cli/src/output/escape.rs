@@ -1,7 +1,5 @@
 //! Escapes terminal control characters in text that came from a user, a neighbour or a file.
 
-use std::fmt::Write as _;
-
 use bridge_model::text::{Escaped, needs_escape};
 
 use super::Colour;
@@ -34,20 +32,4 @@ pub(crate) fn indented(text: &str, columns: usize) -> String {
 /// Whether JSON or YAML holds a character that a terminal would act on.
 pub(super) fn is_unsafe(document: &str) -> bool {
     document.contains(|c| c != '\n' && needs_escape(c))
-}
-
-/// Rewrites terminal control characters in JSON as `\u` escapes. They occur only inside strings, so the value is
-/// unchanged.
-pub(crate) fn json(document: &str) -> String {
-    let mut safe = String::with_capacity(document.len());
-    for c in document.chars() {
-        if c != '\n' && needs_escape(c) {
-            for unit in c.encode_utf16(&mut [0; 2]) {
-                _ = write!(safe, "\\u{unit:04x}");
-            }
-        } else {
-            safe.push(c);
-        }
-    }
-    safe
 }

@@ -10,10 +10,10 @@ mod text;
 
 use std::io::{self, Write};
 
-use bridge_model::text::Escaped;
+use bridge_model::text::{Escaped, escape_json};
 use serde::Serialize;
 
-pub(crate) use self::escape::{indented, json as escaped_json, lines as escaped_lines};
+pub(crate) use self::escape::{indented, lines as escaped_lines};
 pub(crate) use self::progress::Progress;
 pub(crate) use self::table::Table;
 pub(crate) use self::text::{
@@ -138,7 +138,7 @@ impl<W: Write> Output<W> {
                 let line = serde_json::to_string(report.value).map_err(|error| {
                     Failure::Encode { format: "JSON", reason: error.to_string() }
                 })?;
-                self.raw(&(escape::json(&line) + "\n"))
+                self.raw(&(escape_json(&line) + "\n"))
             }
             Format::Yaml => self.raw("---\n").and_then(|()| self.report(report)),
             Format::Table | Format::Wide | Format::Name => self.report(report),
@@ -176,7 +176,7 @@ fn lines(names: &[String]) -> String {
 
 fn json<T: Serialize>(value: &T) -> Result<String, Failure> {
     serde_json::to_string_pretty(value)
-        .map(|text| escape::json(&text) + "\n")
+        .map(|text| escape_json(&text) + "\n")
         .map_err(|error| Failure::Encode { format: "JSON", reason: error.to_string() })
 }
 

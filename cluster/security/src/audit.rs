@@ -24,6 +24,7 @@ use std::thread;
 use std::time::Duration;
 
 use bridge_model::replicated::WallTime;
+use bridge_model::text::escape_json;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -399,7 +400,7 @@ impl Log {
     }
 
     fn append_line(&mut self, line: &Line) -> io::Result<()> {
-        let mut text = serde_json::to_vec(line)?;
+        let mut text = escape_json(&serde_json::to_string(line)?).into_bytes();
         let digest = digest(&text);
         text.push(b'\n');
         if self.torn {

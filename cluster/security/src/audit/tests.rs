@@ -190,6 +190,21 @@ fn client_input_cannot_split_or_bloat_an_audit_line() {
 }
 
 #[test]
+fn invisible_characters_are_escaped_in_the_file_and_read_back_unchanged() {
+    let directory = TempDir::new().unwrap();
+    let (audit, path) = audit(&directory, Bounds::default());
+    let text = "a\u{202e}b\u{7f}\u{9b}\u{2028}\u{e0041}";
+
+    audit.record(Entry::new(&Caller::local(text), text, "OK").request_id(text));
+    assert!(audit.flush(LIMIT));
+
+    let written = fs::read_to_string(&path).unwrap();
+    assert!(!written.trim_end().contains(bridge_model::text::needs_escape), "{written:?}");
+    assert_eq!(serde_json::from_str::<Line>(&written).unwrap().request_id, text);
+    assert_eq!(verify(&path).unwrap().lines, 1);
+}
+
+#[test]
 fn audit_line_of_maximum_size_counts_omitted_objects_and_passes_verification() {
     use proto::v1::batch_change_request::{Step, step};
     let delete = |number| {
