@@ -1,6 +1,14 @@
 //! Redacts text that looks like a secret, erring on the side of removing too much.
+//!
+//! Most parts of a bundle are already serialised, and the history twice. Their escapes are undone level by level, so
+//! that each value is searched as its author wrote it. The secret is then cut from the original text, which keeps its
+//! layout and comments.
+
+mod unescape;
 
 use std::ops::Range;
+
+use self::unescape::{BOUNDARY, Unescaped};
 
 const MARK: &str = "[redacted]";
 
@@ -12,6 +20,8 @@ const TOKEN_LEN_MIN: usize = 24;
 const SECRET_WORDS: [&str; 6] = ["password", "passwd", "passphrase", "secret", "api_key", "apikey"];
 /// Prefixes that are directly followed by a secret.
 const SECRET_LEADS: [&str; 2] = ["bearer ", "token="];
+/// Maximum levels of escaping that are undone.
+const LEVELS_MAX: usize = 4;
 
 const PEM_BEGIN: &str = "-----begin";
 const PEM_END: &str = "-----end";
@@ -30,17 +40,12 @@ pub(super) fn secrets(text: &str) -> Redacted {
     // ASCII lowercasing preserves the byte offsets of `text`.
     let lower = text.to_ascii_lowercase();
     let mut found = pem_blocks(&lower);
-    for prefix in TOKEN_PREFIXES {
-        let is_base64 = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
-        let token =
-            |rest: &str| Some(0..run_len(rest, is_base64)).filter(|run| run.len() >= TOKEN_LEN_MIN);
-        found.extend(after(&lower, prefix, token));
-    }
-    for lead in SECRET_LEADS {
-        found.extend(after(&lower, lead, |rest| Some(value(rest))));
-    }
-    for word in SECRET_WORDS {
-        found.extend(after(&lower, word, assigned));
+    found.extend(marked_values(&lower));
+    let mut start = 0;
+    for line in lower.split_inclusive('\n') {
+        let hidden = escaped_values(line, LEVELS_MAX);
+        found.extend(hidden.into_iter().map(|range| start + range.start..start + range.end));
+        start += line.len();
     }
     found.sort_by_key(|range| range.start);
     let mut redacted = Redacted { text: String::with_capacity(text.len()), count: 0 };
@@ -55,6 +60,37 @@ pub(super) fn secrets(text: &str) -> Redacted {
     }
     redacted.text.push_str(&text[done..]);
     redacted
+}
+
+/// Finds tokens, and the values behind a secret's key or lead.
+fn marked_values(text: &str) -> Vec<Range<usize>> {
+    let mut found = Vec::new();
+    for prefix in TOKEN_PREFIXES {
+        let is_base64 = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
+        let token =
+            |rest: &str| Some(0..run_len(rest, is_base64)).filter(|run| run.len() >= TOKEN_LEN_MIN);
+        found.extend(after(text, prefix, token));
+    }
+    for lead in SECRET_LEADS {
+        found.extend(after(text, lead, |rest| Some(value(rest))));
+    }
+    for word in SECRET_WORDS {
+        found.extend(after(text, word, assigned));
+    }
+    found
+}
+
+/// Finds the values that appear in `line` as up to `levels` levels of escaping are undone.
+fn escaped_values(line: &str, levels: usize) -> Vec<Range<usize>> {
+    let is_escaped = line.contains('\\') || line.contains("''");
+    let mut markers = SECRET_WORDS.iter().chain(&SECRET_LEADS);
+    if levels == 0 || !is_escaped || !markers.any(|marker| line.contains(marker)) {
+        return Vec::new();
+    }
+    let inner = Unescaped::new(line);
+    let mut found = marked_values(&inner.text);
+    found.extend(escaped_values(&inner.text, levels - 1));
+    found.iter().map(|range| inner.source_of(range)).collect()
 }
 
 /// Returns the ranges that `secret` matches after each occurrence of `word`.
@@ -79,10 +115,14 @@ fn run_len(text: &str, belongs: impl Fn(char) -> bool) -> usize {
     text.find(|c| !belongs(c)).unwrap_or(text.len())
 }
 
-/// Returns the range of the value if `text`, which follows a key, has the form `= value` or `": "value"`.
+/// Returns the range of the value if `text`, which follows a key, has the form `= value` or `": "value"`. As in YAML,
+/// the value may be on the next line.
 fn assigned(text: &str) -> Option<Range<usize>> {
-    let rest = text.trim_start_matches(['\\', '"', '\'', ' ']).strip_prefix(['=', ':'])?;
-    let rest = rest.trim_start_matches([' ', '\t']);
+    let rest = text.trim_start_matches(['"', '\'', ' ', '\t']).strip_prefix(['=', ':'])?;
+    let rest = rest.trim_start();
+    let block = rest.strip_prefix(['|', '>']).map(|rest| rest.trim_start_matches(['-', '+']));
+    let rest = block.filter(|rest| rest.starts_with(char::is_whitespace)).unwrap_or(rest);
+    let rest = rest.trim_start();
     let (start, value) = (text.len() - rest.len(), value(rest));
     Some(start + value.start..start + value.end)
 }
@@ -90,21 +130,45 @@ fn assigned(text: &str) -> Option<Range<usize>> {
 /// Returns the range of the quoted string or first word at the start of `text`. The quotes are excluded, so redacted
 /// JSON stays valid.
 fn value(text: &str) -> Range<usize> {
-    let quote = ["\\\"", "\"", "'"].into_iter().find(|quote| text.starts_with(quote));
-    let start = quote.map_or(0, str::len);
+    if ["\\\"", "\\\\", "\\t"].iter().any(|escape| text.starts_with(escape)) {
+        // The next level shows where this value begins.
+        return 0..0;
+    }
+    let Some(quote) = text.chars().next().filter(|c| matches!(c, '"' | '\'')) else {
+        return 0..word_len(text);
+    };
+    let start = quote.len_utf8();
     let rest = &text[start..];
-    let closing = quote.and_then(|quote| closing(rest, quote));
-    let word = || run_len(rest, |c| !c.is_whitespace() && !"\"\\".contains(c));
-    // An unmatched quote followed by a comma closes a JSON string, so there is no value.
-    let is_end = quote.is_some() && rest.starts_with(',');
-    start..start + closing.unwrap_or_else(|| if is_end { 0 } else { word() })
+    // A quote that closes a JSON string opens no value.
+    let is_end = quote == '"' && (rest.starts_with(",\"") || rest.starts_with(":\""));
+    let unclosed = || if is_delimiter(rest) { 0 } else { word_len(rest) };
+    let len = if is_end { 0 } else { closing(rest, quote).unwrap_or_else(unclosed) };
+    start..start + len
 }
 
-/// Returns the offset of the first unescaped `quote` in the first line.
-fn closing(text: &str, quote: &str) -> Option<usize> {
-    let mut chars = text.char_indices().take_while(|(_, c)| *c != '\n');
+/// Returns the length of the first word. It includes escapes and quotes, except a quote that ends the enclosing string.
+fn word_len(text: &str) -> usize {
+    let mut is_escaped = false;
+    for (at, c) in text.char_indices() {
+        let ends_string = c == '"' && !is_escaped && is_delimiter(&text[at + 1..]);
+        if c.is_whitespace() || c == BOUNDARY || ends_string {
+            return at;
+        }
+        is_escaped = c == '\\' && !is_escaped;
+    }
+    text.len()
+}
+
+/// Whether `text` starts with something that can follow a string in JSON or YAML.
+fn is_delimiter(text: &str) -> bool {
+    text.chars().next().is_none_or(|c| c.is_whitespace() || c == BOUNDARY || ",:]}".contains(c))
+}
+
+/// Returns the offset of the first unescaped `quote` within the line and the enclosing string.
+fn closing(text: &str, quote: char) -> Option<usize> {
+    let mut chars = text.char_indices().take_while(|(_, c)| !matches!(*c, '\n' | BOUNDARY));
     while let Some((at, c)) = chars.next() {
-        if text[at..].starts_with(quote) {
+        if c == quote {
             return Some(at);
         }
         if c == '\\' {
@@ -150,6 +214,9 @@ mod tests {
             ("# Secret = 'zwei Wörter' é", "# Secret = '[redacted]' é"),
             (r#"{"password": "a\"b c"}"#, r#"{"password": "[redacted]"}"#),
             (r#""note": "password=\"a b\" set""#, r#""note": "password=\"[redacted]\" set""#),
+            ("description: 'password=''a b'' set'", "description: 'password=''[redacted]'' set'"),
+            ("INFO name=password:\\tx y", "INFO name=password:\\t[redacted] y"),
+            ("password: |\n  x\nname: y", "password: |\n  [redacted]\nname: y"),
             ("a -----BEGIN PRIVATE KEY-----\nMIG\n-----END PRIVATE KEY-----\nb", "a [redacted]\nb"),
             (
                 r#""-----BEGIN EC PRIVATE KEY-----\nMIG\n-----END EC PRIVATE KEY-----""#,
@@ -165,12 +232,39 @@ mod tests {
     }
 
     #[test]
+    fn secret_is_redacted_however_often_it_was_serialised() {
+        for written in [
+            "password=\"HIDDEN\"",
+            "password:\tHIDDEN",
+            "password\t= 'HIDDEN é HIDDEN'",
+            "password:\r\n  HIDDEN",
+            "password:\u{b} HIDDEN",
+            "secret=HIDDEN\"HIDDEN\\HIDDEN",
+            "secret=\\\\HIDDEN\\",
+            r#"{"api_key": "HIDDEN \" HIDDEN"}"#,
+            "Bearer \"HIDDEN HIDDEN\"",
+        ] {
+            let mut text = written.to_owned();
+            for _ in 0..3 {
+                text = serde_json::json!({ "note": text, "other": "KEPT" }).to_string();
+
+                let redacted = secrets(&text).text;
+
+                assert!(!redacted.contains("HIDDEN"), "{text} gives {redacted}");
+                let json: serde_json::Value = serde_json::from_str(&redacted).expect(&redacted);
+                assert_eq!(json["other"], "KEPT", "{redacted}");
+            }
+        }
+    }
+
+    #[test]
     fn prose_about_secrets_is_not_redacted() {
         for text in [
             "sluice1.example.com",
             "create a token: no leader",
             "the secret is wrong",
             "\"a\": \"password:\",\n",
+            r#"{"a":"password:","b":"c"}"#,
         ] {
             assert_eq!(secrets(text).text, text);
         }
