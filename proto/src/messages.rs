@@ -10,7 +10,7 @@ use prost_types::{
 };
 
 /// One field of a message.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Field {
     /// The protobuf name, such as `native_vid`.
     pub name: String,
@@ -27,7 +27,7 @@ pub struct Field {
 }
 
 /// The type of a field, as far as it affects the JSON representation.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum FieldType {
     /// A `bool`.
     Bool,
@@ -42,6 +42,7 @@ pub enum FieldType {
     /// A `map<K, V>`.
     Map,
     /// A message, bytes or a float.
+    #[default]
     Other,
 }
 
