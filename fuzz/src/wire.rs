@@ -185,6 +185,10 @@ fn control(payload: &[u8]) {
     if let Some(trailer) = bfd::Trailer::parse(payload) {
         assert!(payload[bfd::PACKET_LEN..].starts_with(&trailer.build().collect::<Vec<_>>()));
     }
+    if let Some(trailer) = bfd::PathTrailer::parse(payload) {
+        let built = [&payload[..bfd::PACKET_LEN], &trailer.build()[..]].concat();
+        assert_eq!(bfd::PathTrailer::parse(&built), Some(trailer));
+    }
     if let Some(packet) = bfd::Control::parse(payload) {
         assert_eq!(bfd::Control::parse(&packet.build()), Some(packet));
     }

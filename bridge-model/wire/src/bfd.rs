@@ -21,6 +21,8 @@ pub struct Trailer {
 
 impl Trailer {
     const MAGIC: [u8; 4] = *b"SLrv";
+    /// Length in bytes, with the magic.
+    const LEN: usize = 28;
 
     /// Reads the trailer from a UDP payload that begins with a control packet.
     pub fn parse(payload: &[u8]) -> Option<Self> {
@@ -31,6 +33,62 @@ impl Trailer {
     /// The bytes to append to a control packet.
     pub fn build(self) -> impl Iterator<Item = u8> {
         Self::MAGIC.into_iter().chain(self.cluster).chain(self.revision.to_be_bytes())
+    }
+}
+
+/// Marks a control packet as a probe of one of the sender's paths.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PathProbe {
+    /// The index of the path by which the packet left, below [`PathTrailer::MAX_PATHS`].
+    pub path: u8,
+    /// The sender's round of probes.
+    pub round: u32,
+}
+
+/// Appended to control packets between hosts if either has several paths to the other. It follows the [`Trailer`], if
+/// there is one, and other receivers ignore it likewise.
+///
+/// ```text
+/// "SLpa" | path (0xff: no probe) | count | round:32 | count * heard:32
+/// ```
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PathTrailer {
+    /// The probe, if the sender has several paths.
+    pub probe: Option<PathProbe>,
+    /// For each of the receiver's paths, the round of the last probe that reached the sender; 0 if none has.
+    pub heard: Vec<u32>,
+}
+
+impl PathTrailer {
+    /// Maximum number of paths to one peer.
+    pub const MAX_PATHS: usize = 8;
+    const MAGIC: [u8; 4] = *b"SLpa";
+    const NO_PROBE: u8 = 0xff;
+
+    /// Reads the trailer from a UDP payload that begins with a control packet.
+    pub fn parse(payload: &[u8]) -> Option<Self> {
+        let start = PACKET_LEN + Trailer::parse(payload).map_or(0, |_| Trailer::LEN);
+        let bytes = payload.get(start..)?.strip_prefix(&Self::MAGIC)?;
+        let [path, count] = array(bytes, 0)?;
+        let round = u32_at(bytes, 2)?;
+        let probe = (path != Self::NO_PROBE).then_some(PathProbe { path, round });
+        let count = usize::from(count);
+        if count > Self::MAX_PATHS || probe.is_some() && usize::from(path) >= Self::MAX_PATHS {
+            return None;
+        }
+        let heard = (0..count).map(|index| u32_at(bytes, 6 + 4 * index)).collect::<Option<_>>()?;
+        Some(Self { probe, heard })
+    }
+
+    /// The bytes to append to a control packet and its [`Trailer`].
+    pub fn build(&self) -> Vec<u8> {
+        let PathProbe { path, round } =
+            self.probe.unwrap_or(PathProbe { path: Self::NO_PROBE, round: 0 });
+        let mut bytes = Self::MAGIC.to_vec();
+        bytes.extend([path, u8::try_from(self.heard.len()).unwrap_or(u8::MAX)]);
+        bytes.extend(round.to_be_bytes());
+        bytes.extend(self.heard.iter().flat_map(|round| round.to_be_bytes()));
+        bytes
     }
 }
 

@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 use proptest::sample::select;
-use wire::bfd::{Control, Diagnostic, State};
+use wire::bfd::{Control, Diagnostic, PathProbe, PathTrailer, State, Trailer};
 
 use crate::support::hex;
 
@@ -122,5 +122,29 @@ proptest! {
         {
             prop_assert_eq!(&packet.build()[..], &bytes[..24]);
         }
+    }
+}
+
+#[test]
+fn path_trailer_is_read_with_or_without_a_revision_before_it() {
+    let paths = PathTrailer { probe: Some(PathProbe { path: 7, round: 9 }), heard: vec![0, 5] };
+    assert_eq!(paths.build(), hex("534c7061 07 02 00000009 00000000 00000005"));
+    for revision in [None, Some(Trailer { cluster: [1; 16], revision: 2 })] {
+        let mut payload = hex(UP);
+        payload.extend(revision.into_iter().flat_map(Trailer::build));
+        payload.extend(paths.build());
+        assert_eq!(Control::parse(&payload), Some(up()));
+        assert_eq!(Trailer::parse(&payload), revision);
+        assert_eq!(PathTrailer::parse(&payload).as_ref(), Some(&paths));
+        assert_eq!(PathTrailer::parse(&payload[..payload.len() - 1]), None);
+    }
+}
+
+#[test]
+fn path_trailer_with_more_than_eight_paths_is_ignored() {
+    for (path, count, is_valid) in [(7, 8, true), (8, 8, false), (7, 9, false)] {
+        let paths =
+            PathTrailer { probe: Some(PathProbe { path, round: 1 }), heard: vec![1; count] };
+        assert_eq!(PathTrailer::parse(&[hex(UP), paths.build()].concat()).is_some(), is_valid);
     }
 }
