@@ -1,6 +1,7 @@
-//! Underlay state that workers read and that changes between images: next hop MACs and peer liveness.
+//! Underlay state that workers read and that changes between images: next hop MACs, and the liveness of paths
+//! and peers.
 //!
-//! An image points to the atomic state of each next hop and peer that it uses. Resolving a neighbour or taking a peer
+//! An image points to the atomic state of each path and peer that it uses. Resolving a neighbour or taking a peer
 //! down is therefore one store, for all workers and images at once, even during a compile. The control plane creates
 //! this state and keeps it by key, and it outlives every image.
 
@@ -9,28 +10,82 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
+use bridge_model::compile::PeerTable;
 use bridge_model::types::{InterfaceId, MacAddr, Name, VlanId};
 use parking_lot::Mutex;
 
-/// Set in the word of a next hop whose address is known.
-const RESOLVED: u64 = 1 << 63;
+/// Set in the word of a path that can be used.
+const USABLE: u64 = 1 << 63;
 
-/// One neighbour on one underlay link.
+/// The destination MAC of a path. Peers with one path share that of their next hop. A peer with several has its own for
+/// each, so that avoiding a path for one peer costs the packet path no further check.
 #[derive(Debug, Default)]
-pub struct NextHop(AtomicU64);
+pub struct PathAddress(AtomicU64);
 
-impl NextHop {
-    /// Returns the MAC in the low 48 bits, if it is resolved.
+impl PathAddress {
+    /// Returns the MAC in the low 48 bits, unless the next hop is unresolved or the path is avoided.
     #[inline]
     pub(crate) fn address(&self) -> Option<u64> {
         let word = self.0.load(Ordering::Relaxed);
-        (word & RESOLVED != 0).then_some(word & !RESOLVED)
+        (word & USABLE != 0).then_some(word & !USABLE)
     }
 
-    /// Sets or clears the resolved MAC. Takes effect with the next frame.
-    pub fn set(&self, address: Option<MacAddr>) {
-        let word = address.map_or(0, |address| address.to_u64() | RESOLVED);
+    pub(crate) fn set(&self, address: Option<MacAddr>) {
+        let word = address.map_or(0, |address| address.to_u64() | USABLE);
         self.0.store(word, Ordering::Relaxed);
+    }
+}
+
+/// One neighbour on one underlay link. Only the control plane takes its lock; workers read its [`PathAddress`]es.
+#[derive(Debug, Default)]
+pub struct NextHop(Mutex<NextHopPaths>);
+
+#[derive(Debug, Default)]
+struct NextHopPaths {
+    mac: Option<MacAddr>,
+    /// The addresses by peer, each with whether it is avoided. `None` stands for all peers with one path.
+    paths: BTreeMap<Option<Name>, (Arc<PathAddress>, bool)>,
+}
+
+impl NextHop {
+    /// Sets or clears the resolved MAC. Takes effect with the next frame.
+    pub fn set(&self, mac: Option<MacAddr>) {
+        let mut state = self.0.lock();
+        state.mac = mac;
+        for (address, is_avoided) in state.paths.values() {
+            address.set(mac.filter(|_| !is_avoided));
+        }
+    }
+
+    /// Returns the address of the path to `peer` by this next hop. A new path is not avoided.
+    pub fn path(&self, peer: &PeerTable) -> Arc<PathAddress> {
+        let mut state = self.0.lock();
+        let mac = state.mac;
+        let key = (peer.paths.len() > 1).then(|| peer.name.clone());
+        let (address, _) = state.paths.entry(key).or_insert_with(|| {
+            let address = PathAddress::default();
+            address.set(mac);
+            (Arc::new(address), false)
+        });
+        Arc::clone(address)
+    }
+
+    /// Moves the flows of `peer` off this next hop, or back. Has no effect unless the peer has a [`path`](Self::path)
+    /// of its own.
+    pub fn set_avoided(&self, peer: &Name, avoid: bool) {
+        let mut state = self.0.lock();
+        let mac = state.mac;
+        if let Some((address, is_avoided)) = state.paths.get_mut(&Some(peer.clone())) {
+            *is_avoided = avoid;
+            address.set(mac.filter(|_| !avoid));
+        }
+    }
+
+    /// Drops the addresses that nothing references. Returns whether any is left.
+    fn prune(&self) -> bool {
+        let mut state = self.0.lock();
+        state.paths.retain(|_, (address, _)| Arc::strong_count(address) > 1);
+        !state.paths.is_empty()
     }
 }
 
@@ -107,7 +162,7 @@ impl UnderlayRegistry {
 
     /// Drops the state that no image or protocol references.
     pub fn prune(&self) {
-        self.next_hops.lock().retain(|_, state| Arc::strong_count(state) > 1);
+        self.next_hops.lock().retain(|_, state| state.prune() || Arc::strong_count(state) > 1);
         self.peers.lock().retain(|_, state| Arc::strong_count(state) > 1);
     }
 }

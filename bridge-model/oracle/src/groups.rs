@@ -1,5 +1,6 @@
 //! Rules G1 to G5: floods by a multicast group of the underlay.
 
+use std::cmp::Reverse;
 use std::net::IpAddr;
 
 use bridge_model::catalog::reason::DropReason;
@@ -47,12 +48,31 @@ impl Site {
                 && peer.zone.kind == TunnelKind::Vxlan
                 && peer.remote.is_ipv4() == address.is_ipv4()
         });
-        let paths: Vec<_> = peers.iter().flat_map(|peer| self.paths(peer.remote)).collect();
-        let mut links = self.underlay().into_iter();
-        let link = links.find(|link| paths.iter().any(|path| path.link.is(link)))?;
+        let link = self.group_link(&peers)?;
         let mut peer = *peers.first()?;
         (peer.remote, peer.group_link) = (address, Some(link));
         Some(Group { bridge, peer, listeners: peers.iter().map(Peer::bridge_port).collect(), link })
+    }
+
+    /// G2: the first link with a path to a listener, or, if a listener's flows avoid it, the link that reaches the most.
+    fn group_link(&self, listeners: &[Peer<'_>]) -> Option<Underlay<'_>> {
+        let leads = |link: &Underlay<'_>, peer: &Peer<'_>| {
+            self.paths(peer.remote).iter().any(|path| path.link.is(link))
+        };
+        let avoids = |link: &Underlay<'_>, peer: &Peer<'_>| {
+            self.view.avoids(peer.name, &link.link.port_name())
+        };
+        let mut links = self.underlay();
+        links.retain(|link| listeners.iter().any(|peer| leads(link, peer)));
+        let first = *links.first()?;
+        if !listeners.iter().any(|peer| leads(&first, peer) && avoids(&first, peer)) {
+            return Some(first);
+        }
+        links.into_iter().min_by_key(|link| {
+            Reverse(
+                listeners.iter().filter(|peer| leads(link, peer) && !avoids(link, peer)).count(),
+            )
+        })
     }
 
     /// The group that the floods of a learning domain go to.

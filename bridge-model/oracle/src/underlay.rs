@@ -36,7 +36,7 @@ pub(super) enum Side<'a> {
 enum Verdict<'f> {
     /// A protocol packet. The kernel also gets it if it owns the addresses.
     Protocol(PuntReason),
-    /// BFD or a host message, consumed even if the kernel owns the addresses.
+    /// BFD, a host message or ICMP that does not fit the tap, consumed even if the kernel owns the addresses.
     Consumed(PuntReason),
     /// Other traffic, which goes to the kernel or is otherwise dropped for this reason.
     NotOurs(DropReason),
@@ -182,7 +182,7 @@ impl Site {
         // U7 to U9: ICMP, host messages, UDP and GRE.
         match (packet.protocol, packet.source) {
             (PROTOCOL_ICMP, IpAddr::V4(_)) | (PROTOCOL_ICMPV6, IpAddr::V6(_)) => {
-                Ok(Verdict::Protocol(PuntReason::UnderlayIcmp))
+                Ok(self.icmp(link, bytes.len()))
             }
             _ if self.is_host_message(&packet) => Ok(Verdict::Consumed(PuntReason::HostMessage)),
             (PROTOCOL_UDP, _) => Ok(self.datagram(packet)),
@@ -190,6 +190,16 @@ impl Site {
                 Ok(Verdict::Tunnel(Outer { packet, datagram: None }))
             }
             _ => not_ours(DropReason::TunnelUnexpected),
+        }
+    }
+
+    /// U7: the kernel gets an ICMP packet of `len` bytes only if it fits the tap.
+    fn icmp(&self, link: &Underlay<'_>, len: usize) -> Verdict<'static> {
+        let tap = link.kernel.and_then(|kernel| self.view.interface(kernel));
+        if tap.is_some_and(|tap| len <= usize::from(tap.mtu)) {
+            Verdict::Protocol(PuntReason::UnderlayIcmp)
+        } else {
+            Verdict::Consumed(PuntReason::UnderlayIcmp)
         }
     }
 

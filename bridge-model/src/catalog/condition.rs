@@ -215,7 +215,7 @@ conditions! {
         remedy: "Bring up the underlay link, add a route to this host's `routes`, or add an address in the peer's network to a link of its `underlay`.";
     NeighborUnresolved = "NEIGHBOR_UNRESOLVED", Error,
         meaning: "A next hop on the underlay does not answer ARP requests or neighbour solicitations.",
-        effect: "Frames use another next hop if there is one; otherwise they are dropped as `neighbor_unresolved`.",
+        effect: "Frames use another next hop if there is one. Otherwise they go to its last MAC until that expires, and are then dropped as `neighbor_unresolved`.",
         remedy: "See `sluice underlay`. Check the cable, the VLAN of the link and the address of the next hop.";
     FloodGroupUnknown = "FLOOD_GROUP_UNKNOWN", Error,
         meaning: "An external VTEP floods the frames of a bridge to a multicast group that this host has not joined for that bridge.",
@@ -336,6 +336,11 @@ conditions! {
         meaning: "The node file sets an address for the metrics, but sluiced cannot listen there.",
         effect: "Prometheus cannot scrape this host. Forwarding is not affected.",
         remedy: "Free the port (`ss -ltnp` names its program) or give the host that address; sluiced keeps trying. Or correct `metrics.listen` in the node file and restart sluiced.";
+    PathLost = "PATH_LOST", Warning,
+        meaning: "One of several underlay paths to another host or an external VTEP has failed.",
+        effect: "Flows take the other paths, with less bandwidth and redundancy. They return when the path has worked for 5 s.",
+        remedy: "Check the router that the message names, and its links and routes towards the peer. `sluice tunnels -o wide` shows each path.",
+        details: "There is one condition for each next hop. How paths are probed is described in docs/setup/underlay.md.";
     PathMtu = "PATH_MTU", Warning,
         meaning: "Ports of a bridge accept larger packets than its tunnels can carry.",
         effect: "Packets that are too large for a tunnel leave in fragments, at a limited rate, if the zone's `fragmentation` covers them. The others are dropped as `mtu_exceeded`, and the sender gets an ICMP error if it uses IPv6 or sets the don't-fragment bit.",
@@ -460,6 +465,11 @@ conditions! {
         effect: "BPDUs pass, so spanning tree may choose this path for all VLANs. The frames that the message names are then lost or changed.",
         remedy: "Give all trunks of the gateway bridge `allowed: 1-4094`, the same `native` and `nativeEgress: untagged`, or change the key that the message names. If the switches send no such frames here, do nothing.",
         details: "What transit carries is described in docs/redundancy/spanning-tree.md.";
+    PathNarrow = "PATH_NARROW", Info,
+        meaning: "The path to another host or an external VTEP carries smaller packets than this host's underlay links.",
+        effect: "The tunnel uses the smaller MTU on all its paths. PATH_MTU is raised too if a port accepts packets that no longer fit.",
+        remedy: "Nothing, if that is intended. Otherwise raise the MTU along the path that the message names, and at the peer.",
+        details: "The MTU is measured with pings, so a firewall that passes only short pings looks like a narrow path.";
     SharedMedium = "SHARED_MEDIUM", Info,
         meaning: "A gateway bridge passes data between more than two trunks of this host, so the switches' spanning tree sees a shared medium.",
         effect: "None if the switches are configured for it. A switch port that assumes a point-to-point link may start forwarding too early.",

@@ -2,9 +2,10 @@
 
 use std::io::Write;
 
+use proto::v1::next_hop::State as PathState;
 use proto::v1::peer::{Role, State};
 use proto::v1::tunnel_zone::Kind;
-use proto::v1::{Bfd, Counters, ListTunnelsRequest, ListTunnelsResponse, Peer};
+use proto::v1::{Bfd, Counters, ListTunnelsRequest, ListTunnelsResponse, NextHop, Peer};
 
 use super::clear;
 use super::hosts::{self, Body, View};
@@ -129,20 +130,34 @@ const fn role(role: Role) -> &'static str {
     }
 }
 
-/// Formats the first next hop and the number of others; with `wide`, all next hops with their links.
+/// Formats the first next hop, the number of others, and how many paths are not up; with `wide`, all next hops with
+/// their links and states.
 fn next_hops(peer: &Peer, wide: bool) -> String {
     if wide {
         let all = peer.next_hops.iter().map(|hop| {
             let mark = if hop.mac.is_empty() { "?" } else { "" };
-            format!("{}{}{mark}", hop.address, hop.link)
+            let state = path_state(hop).map(|state| format!("({state})")).unwrap_or_default();
+            format!("{}{}{mark}{state}", hop.address, hop.link)
         });
         return all.collect::<Vec<_>>().join(",");
     }
-    match peer.next_hops.as_slice() {
+    let mut text = match peer.next_hops.as_slice() {
         [] => String::new(),
         [only] => only.address.clone(),
         [first, more @ ..] => format!("{} +{}", first.address, more.len()),
+    };
+    let mut states: Vec<_> = peer.next_hops.iter().filter_map(path_state).collect();
+    states.sort_unstable();
+    for same in states.chunk_by(|a, b| a == b) {
+        text = format!("{text} ({} {})", same.len(), same[0]);
     }
+    text
+}
+
+/// Returns the state of a path, unless it is up.
+fn path_state(hop: &NextHop) -> Option<String> {
+    let is_notable = !matches!(hop.state(), PathState::Unspecified | PathState::Up);
+    is_notable.then(|| enum_word(hop.state().as_str_name(), "STATE_"))
 }
 
 /// Formats the first few bridge names and a count of the rest; with `wide`, all names.
@@ -153,4 +168,32 @@ fn bridges(names: &[String], wide: bool) -> String {
     }
     let shown = names.get(..SHOWN).unwrap_or(names).join(",");
     format!("{shown} +{}", names.len() - SHOWN)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn next_hop_column_shows_the_paths_that_are_not_up() {
+        let hop = |address: &str, state: PathState| NextHop {
+            address: address.to_owned(),
+            link: "%up0".to_owned(),
+            mac: "02:00:00:00:00:01".to_owned(),
+            state: state.into(),
+            ..NextHop::default()
+        };
+        let hops = vec![
+            hop("10.0.0.1", PathState::Lost),
+            hop("10.0.0.2", PathState::Up),
+            hop("10.0.0.3", PathState::HoldDown),
+        ];
+        let peer = Peer { next_hops: hops, ..Peer::default() };
+
+        assert_eq!(next_hops(&peer, false), "10.0.0.1 +2 (1 hold-down) (1 lost)");
+        assert_eq!(
+            next_hops(&peer, true),
+            "10.0.0.1%up0(lost),10.0.0.2%up0,10.0.0.3%up0(hold-down)"
+        );
+    }
 }

@@ -40,7 +40,7 @@ fn text(answer: &ListUnderlayResponse, colour: Colour, wide: bool) -> String {
     }
     let cleared = clear::notes(answer.links.iter().map(|link| (&link.name, link.clear_time)));
     text.push_str(&links(&answer.links, wide).noting(cleared).text());
-    let neighbors = neighbors(&answer.links).marking(&["failed"]).painted(colour);
+    let neighbors = neighbors(&answer.links).marking(&["failed", "silent"]).painted(colour);
     text.push('\n');
     text.push_str(&neighbors);
     if wide && let Some(stats) = &answer.protocols {
@@ -93,7 +93,11 @@ fn neighbors(links: &[UnderlayLink]) -> Table {
                 neighbor.address.clone(),
                 link.name.clone(),
                 neighbor.mac.clone(),
-                state(neighbor.state()),
+                if neighbor.silent && !neighbor.mac.is_empty() {
+                    "silent".to_owned()
+                } else {
+                    state(neighbor.state())
+                },
                 span(neighbor.duration.as_ref()),
             ]);
         }

@@ -13,7 +13,7 @@ fn seconds(seconds: i64) -> Duration {
 
 fn hop(address: &str, mac: &str) -> NextHop {
     let (address, mac) = (address.to_owned(), mac.to_owned());
-    NextHop { address, link: "%up0:40".to_owned(), mac }
+    NextHop { address, link: "%up0:40".to_owned(), mac, ..NextHop::default() }
 }
 
 fn names(names: &[&str]) -> Vec<String> {
@@ -119,7 +119,13 @@ pub(crate) fn peers() -> Vec<Peer> {
 pub(crate) fn underlay() -> ListUnderlayResponse {
     let neighbor = |address: &str, mac: &str, state: underlay_neighbor::State, since| {
         let (address, mac) = (address.to_owned(), mac.to_owned());
-        UnderlayNeighbor { address, mac, state: state.into(), duration: Some(seconds(since)) }
+        UnderlayNeighbor {
+            address,
+            mac,
+            state: state.into(),
+            duration: Some(seconds(since)),
+            silent: false,
+        }
     };
     let tagged = UnderlayLink {
         clear_time: None,

@@ -98,6 +98,7 @@ pub(super) fn report_event(report: &Report, site: &SiteView, view: &HostView) ->
             event
         }
         Report::PeerUp { .. }
+        | Report::AvoidedLinks { .. }
         | Report::PathMtu { .. }
         | Report::PeerRevision { .. }
         | Report::Conflict(_) => return None,

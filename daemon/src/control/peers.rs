@@ -33,6 +33,15 @@ pub(super) fn apply(
             }
             before != Some(mtu) && would_change(&tables.underlay, &name, mtu)
         }
+        // Only flood groups depend on this; the workers have moved all other flows already.
+        Report::AvoidedLinks { name, links } if site.tunnel(name.as_str()).is_some() => {
+            let has_changed = if links.is_empty() {
+                view.avoided_links.remove(&name).is_some()
+            } else {
+                view.avoided_links.insert(name, links.clone()) != Some(links)
+            };
+            has_changed && !tables.underlay.groups.by_vni.is_empty()
+        }
         Report::Lag { name, link: Link::Up } => view.lags_up.insert(name),
         Report::Lag { name, link: Link::Down } => view.lags_up.remove(&name),
         Report::Uplink(link) => {
@@ -41,6 +50,7 @@ pub(super) fn apply(
         }
         // No recompile: the peer has been removed from the site, or the report does not affect the tables.
         Report::PeerDown { .. }
+        | Report::AvoidedLinks { .. }
         | Report::PathMtu { .. }
         | Report::PeerRevision { .. }
         | Report::LagMember { .. } => false,
@@ -57,6 +67,7 @@ pub(super) fn forget_removed(view: &mut HostView, table: &UnderlayTable) {
     let names: BTreeSet<&Name> = table.peers.iter().map(|peer| &peer.name).collect();
     view.peers_down.retain(|name| names.contains(name));
     view.path_mtus.retain(|name, _| names.contains(name));
+    view.avoided_links.retain(|name, _| names.contains(name));
 }
 
 /// Gives each kernel tap the MAC of its underlay link, because the kernel accepts only frames addressed to the
@@ -102,6 +113,7 @@ pub(super) fn flushes_for_lost_peers(reports: &[Report]) -> Vec<Scope> {
     let down = reports.iter().filter_map(|report| match report {
         Report::PeerDown { name, .. } => Some(name),
         Report::PeerUp { .. }
+        | Report::AvoidedLinks { .. }
         | Report::PathMtu { .. }
         | Report::PeerRevision { .. }
         | Report::Conflict(_)

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bridge_model::compile::{BridgePortRoute, HostView, PathTable, PeerTable, Tables};
 use bridge_model::topology::{Kind, ObjectRef, Topology};
-use bridge_model::types::{Name, PeerId};
+use bridge_model::types::{Name, PeerId, UnderlayId};
 
 use crate::state::SiteView;
 use crate::state::protocols::ProtocolView;
@@ -26,6 +26,11 @@ pub enum PeerState {
 pub fn object(topology: &Topology, name: &Name) -> ObjectRef {
     let kind = if topology.hosts.contains_key(name) { Kind::Host } else { Kind::Tunnel };
     ObjectRef::new(kind, name)
+}
+
+/// Returns the port name of an underlay link.
+pub fn link_name(site: &SiteView, link: UnderlayId) -> Option<Name> {
+    site.tables.link_name(site.tables.underlay.links.get(link.index())?).cloned()
 }
 
 /// Whether the MAC of the path's next hop is known.

@@ -6,10 +6,11 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bridge_model::compile::PathTable;
 use bridge_model::types::{MacAddr, Name, UnderlayId};
 use parking_lot::RwLock;
 use protocols::lacp::GroupView;
-use protocols::underlay::{NeighborView, PeerView};
+use protocols::underlay::{NeighborView, PathView, PeerView};
 use rte_rs::Scheduling;
 use wire::bfd::Diagnostic;
 
@@ -72,6 +73,12 @@ impl ProtocolView {
     pub fn peer(&self, name: &Name) -> Option<&PeerView> {
         let at = self.peers.binary_search_by(|peer| peer.name.cmp(name)).ok()?;
         self.peers.get(at)
+    }
+
+    /// Returns one path of the peer `name`.
+    pub fn path(&self, name: &Name, path: &PathTable) -> Option<&PathView> {
+        let mut paths = self.peer(name)?.paths.iter();
+        paths.find(|one| (one.link, one.next_hop) == (path.link, path.next_hop))
     }
 }
 

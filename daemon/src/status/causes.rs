@@ -260,6 +260,10 @@ impl<'a> CauseFinder<'a> {
                 Name::of_peer(&peer.name).as_str(),
                 self.tunnel(peer),
             );
+            let routers = peer.paths.iter().filter(|_| peer.paths.len() > 1);
+            for hop in routers.filter_map(|path| overlay::next_hop_object(site, path)) {
+                self.explain(Reason::PathLost, &hop, self.find(Reason::NeighborUnresolved, &hop));
+            }
             let direct =
                 peer.paths.iter().filter(|path| peer.is_host && path.next_hop == peer.remote);
             for hop in direct.filter_map(|path| overlay::next_hop_object(site, path)) {

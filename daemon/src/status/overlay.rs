@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use bridge_model::compile::{BridgePortRoute, PathTable};
+use bridge_model::compile::{BridgePortRoute, PathTable, PeerTable};
 use bridge_model::text::abridge;
 use bridge_model::types::{Name, UnderlayId};
-use protocols::underlay::{NeighborState, NeighborView};
+use protocols::underlay::{NeighborState, NeighborView, PathView};
 
 use super::{HOST, lags};
 use crate::state::conditions::{Condition, Reason};
 use crate::state::interface::{Interface, Presence};
-use crate::state::peers;
+use crate::state::peers::{self, link_name};
 use crate::state::protocols::{ProtocolView, diagnostic_text};
 use crate::state::{Shared, SiteView};
 
@@ -31,11 +31,9 @@ pub(super) fn conditions(
     down((site, dead), &seen, list);
     unresolved((site, dead), &seen, now, list);
     conflicts(&seen, list);
+    lost_paths((site, dead), &seen, list);
     path_mtus(site, list);
-}
-
-fn link_name(site: &SiteView, link: UnderlayId) -> Option<Name> {
-    site.tables.link_name(site.tables.underlay.links.get(link.index())?).cloned()
+    narrow_paths(site, &seen, list);
 }
 
 /// Returns the object name used in a next hop's conditions: `underlay/LINK/ADDRESS`.
@@ -87,11 +85,8 @@ fn down(
 }
 
 fn is_silent(neighbor: &NeighborView, now: Duration) -> bool {
-    match neighbor.state {
-        NeighborState::Failed => true,
-        NeighborState::Incomplete => now.saturating_sub(neighbor.since) >= FIRST_ANSWER,
-        NeighborState::Reachable | NeighborState::Stale | NeighborState::Probe => false,
-    }
+    let is_overdue = now.saturating_sub(neighbor.since) >= FIRST_ANSWER;
+    neighbor.is_silent || neighbor.state == NeighborState::Incomplete && is_overdue
 }
 
 /// Adds conditions for next hops that do not answer, with the number of peers that use each.
@@ -103,7 +98,9 @@ fn unresolved(
 ) {
     let mut used: BTreeMap<&PathTable, (usize, usize)> = BTreeMap::new();
     for peer in &site.tables.underlay.peers {
-        let is_cut_off = !peer.paths.iter().any(|path| peers::is_resolved(seen, path));
+        let mut next_hops =
+            peer.paths.iter().filter_map(|path| seen.neighbor(path.link, path.next_hop));
+        let is_cut_off = !next_hops.any(|next_hop| next_hop.mac.is_some() && !next_hop.is_silent);
         let is_dead_host =
             |path: &PathTable| path.next_hop == peer.remote && dead.contains(&peer.name);
         for path in peer.paths.iter().filter(|path| !is_dead_host(path)) {
@@ -130,6 +127,55 @@ fn unresolved(
         let Some(object) = next_hop_object(site, path) else { continue };
         list.push(Condition::new(Reason::NeighborUnresolved, object, message));
     }
+}
+
+/// Adds a condition for each next hop with a failed path to peers that have several.
+fn lost_paths(
+    (site, dead): (&SiteView, &BTreeSet<&Name>),
+    seen: &ProtocolView,
+    list: &mut Vec<Condition>,
+) {
+    let mut lost: BTreeMap<&PathTable, BTreeSet<&Name>> = BTreeMap::new();
+    let multipath = site.tables.underlay.peers.iter().filter(|peer| peer.paths.len() > 1);
+    for peer in multipath.filter(|peer| !dead.contains(&peer.name)) {
+        for path in &peer.paths {
+            if seen.path(&peer.name, path).is_some_and(|path| path.state.is_failed()) {
+                lost.entry(path).or_default().insert(&peer.name);
+            }
+        }
+    }
+    for (path, peers) in lost {
+        let Some((link, object)) = link_name(site, path.link).zip(next_hop_object(site, path))
+        else {
+            continue;
+        };
+        let peers = abridge(peers, 3);
+        let message = format!("the path by {} on {link} does not reach {peers}", path.next_hop);
+        list.push(Condition::new(Reason::PathLost, object, message));
+    }
+}
+
+/// Reports the narrowest of the paths that carry less than the links to their peers.
+fn narrow_paths(site: &SiteView, seen: &ProtocolView, list: &mut Vec<Condition>) {
+    let narrow = |peer: &PeerTable| -> Option<(Name, PathView, u16)> {
+        let view =
+            seen.peer(&peer.name).filter(|view| view.path_mtu.mtu < view.path_mtu.link_mtu)?;
+        let path = view.paths.iter().min_by_key(|path| path.mtu)?;
+        Some((peer.name.clone(), *path, view.path_mtu.link_mtu))
+    };
+    let all: Vec<_> = site.tables.underlay.peers.iter().filter_map(narrow).collect();
+    let Some((peer, path, link_mtu)) = all.iter().min_by_key(|(_, path, _)| path.mtu) else {
+        return;
+    };
+    let Some(link) = link_name(site, path.link) else { return };
+    let message = format!(
+        "the path to {peer} by {} on {link} carries only {} of {link_mtu} bytes; peers with a narrow \
+         path: {}",
+        path.next_hop,
+        path.mtu,
+        all.len(),
+    );
+    list.push(Condition::new(Reason::PathNarrow, HOST, message));
 }
 
 fn conflicts(seen: &ProtocolView, list: &mut Vec<Condition>) {

@@ -12,7 +12,7 @@ use wire::tunnel::{GRE_ETHERNET, GRE_FLAG_KEY, Mark, VXLAN_FLAG_VNI};
 
 use crate::counters::PortSlot;
 use crate::lag::AtomicLag;
-use crate::underlay::{AtomicPeer, NextHop, UnderlayRegistry};
+use crate::underlay::{AtomicPeer, PathAddress, UnderlayRegistry};
 
 /// Length of the longest header in bytes: Ethernet with a tag, IPv6, UDP, VXLAN.
 pub(crate) const MAX_HEADER: usize = 18 + 40 + 8 + 8;
@@ -108,8 +108,8 @@ pub(crate) struct PathImage {
     pub(crate) interface: InterfaceId,
     /// The sum of the words of the IPv4 header, not folded.
     pub(crate) ip_sum: u32,
-    /// The next hop, which provides the destination MAC.
-    pub(crate) next_hop: Arc<NextHop>,
+    /// The next hop's MAC, while the path can be used.
+    pub(crate) next_hop: Arc<PathAddress>,
     pub(crate) format: Format,
     /// The checksum of the template's IPv4 header, as a little-endian word.
     pub(crate) ip_checksum: u16,
@@ -267,7 +267,7 @@ impl PathImage {
             header: header.try_into().ok()?,
             interface: link.interface,
             ip_sum: sum.0,
-            next_hop: registry.next_hop((link.interface, link.vlan, path.next_hop)),
+            next_hop: registry.next_hop((link.interface, link.vlan, path.next_hop)).path(peer),
             format,
             ip_checksum,
             lag,

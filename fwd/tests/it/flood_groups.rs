@@ -7,7 +7,7 @@ use bridge_model::catalog::reason::DropReason;
 use bridge_model::compile::{HostView, Link};
 use bridge_model::lacp::Distribution;
 use bridge_model::site;
-use bridge_model::types::{InterfaceId, MacAddr, Vni};
+use bridge_model::types::{InterfaceId, MacAddr, Name, Vni};
 use fwd::mac::Isa;
 use oracle::Oracle;
 use wire::ethernet;
@@ -255,6 +255,23 @@ fn g4_only_one_gateway_forwards_a_group_packet_to_the_segment() {
             let seen = hosts.each_mut().map(|host| host.receive(UP, &arriving));
             assert_eq!(seen.iter().map(|seen| copies(seen, TRUNK)).sum::<usize>(), 1, "to {to:x}");
             assert!(seen.iter().all(|seen| copies(seen, UP) == 0));
+        }
+    }
+}
+
+#[test]
+fn g2_group_leaves_the_link_that_flows_to_its_listeners_avoid() {
+    let routed =
+        "[198.51.100.11/24]}\n  routes: [{to: 0.0.0.0/0, via: [192.0.2.254, 198.51.100.254]}]";
+    let site = SITE.replace("[192.0.2.11/24]}", routed);
+    let site = site.replace("192.0.2.8", "203.0.113.8").replace("192.0.2.9", "203.0.113.9");
+    for (avoided, link) in [(None, UP), (Some("eth6"), SECOND_UP), (Some("eth5"), UP)] {
+        let mut view = generate::view();
+        let port = avoided.map(|interface| Name::of_underlay(&name(interface), None));
+        view.avoided_links.extend(port.map(|port| (name("k9"), [port].into())));
+        let seen = Host::new(&site, view).receive(VM, &frame(BROADCAST, ANN, None));
+        for one in [UP, SECOND_UP] {
+            assert_eq!(destinations(&seen, one).contains(&GROUP.to_owned()), one == link);
         }
     }
 }

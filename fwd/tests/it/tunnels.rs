@@ -224,6 +224,27 @@ fn ecmp_flows_use_only_routers_with_a_resolved_mac() {
 }
 
 #[test]
+fn ecmp_flows_leave_a_path_that_their_own_peer_avoids() {
+    let mut bench = bench();
+    let key = (UP, Some(vid(40)), "192.0.2.251".parse().unwrap());
+    let next_hop = bench.learner.live().underlay().next_hop(key);
+    let address = MacAddr::from_u64(0x0200_0000_0051);
+    next_hop.set(Some(address));
+    next_hop.set_avoided(&name("h2"), true);
+    assert_eq!(routers(&mut bench).len(), 2);
+
+    next_hop.set_avoided(&name("far"), true);
+    // Neither a new MAC nor pruning restores the path.
+    next_hop.set(Some(address));
+    bench.learner.live().underlay().prune();
+    let used = routers(&mut bench);
+    assert!(used.len() == 1 && !used.contains(&address.octets()[..]));
+
+    next_hop.set_avoided(&name("far"), false);
+    assert_eq!(routers(&mut bench).len(), 2);
+}
+
+#[test]
 fn frame_for_a_peer_without_a_route_is_dropped_as_tunnel_no_route() {
     let topology =
         site::parse("site.yaml", &SITE.replace("198.51.100.0/24", "10.0.0.0/8")).unwrap();

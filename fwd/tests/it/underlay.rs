@@ -224,6 +224,19 @@ fn non_tunnel_underlay_traffic_passes_to_and_from_the_kernel() {
 }
 
 #[test]
+fn u7_icmp_that_does_not_fit_the_tap_goes_to_the_protocol_thread_alone() {
+    let mut bench = bench();
+    let mtu = usize::from(bench.underlay.links[0].kernel_mtu);
+    let fitting = arriving(&bench, "192.0.2.2", 1, &vec![0; mtu - 20]);
+    assert_eq!(bench.frame(NOW, UP, &fitting).sent, [(KERNEL, fitting.clone())]);
+
+    let probe = arriving(&bench, "192.0.2.2", 1, &vec![0; mtu - 19]);
+    let seen = bench.frame(NOW, UP, &probe);
+    assert_eq!(seen.consumed, [PuntReason::UnderlayIcmp]);
+    assert_eq!((seen.sent, seen.dropped), (vec![], vec![]));
+}
+
+#[test]
 fn f9_flow_keeps_its_order_across_fast_and_slow_decap_paths() {
     let mut bench = bench();
     bench.frame(NOW, A2, &frame(BROADCAST, ANN, 0));

@@ -225,7 +225,7 @@ impl Heartbeat {
 
     /// Authenticates and parses a datagram's payload.
     pub fn open(bytes: &[u8], key: &ClusterKey) -> Result<Self, Unreadable> {
-        if bytes.len() > MAX_LEN || !bytes.starts_with(&MAGIC) {
+        if bytes.len() > MAX_LEN || !Self::has_magic(bytes) {
             return Err(Unreadable::Malformed);
         }
         let version = bytes.get(4).copied().ok_or(Unreadable::Malformed)?;
@@ -237,6 +237,11 @@ impl Heartbeat {
             return Err(Unreadable::Seal);
         }
         Self::read(body, format).ok_or(Unreadable::Malformed)
+    }
+
+    /// Whether `bytes` begin like a heartbeat.
+    pub fn has_magic(bytes: &[u8]) -> bool {
+        bytes.starts_with(&MAGIC)
     }
 
     fn read(body: &[u8], format: Format) -> Option<Self> {

@@ -12,6 +12,7 @@ use wire::inner::FIRST_SOURCE_PORT;
 
 use super::announce::{Address, Announcer};
 use super::liveness::Watch;
+use super::multipath::min_ping_interval;
 use super::neighbor::Neighbor;
 use super::net::{Link, LinkKey, Owner};
 use super::peer::Peer;
@@ -47,6 +48,7 @@ impl Machine {
         self.local.clone_from(&table.local);
         self.messages.configure(table);
         self.adopt_neighbors(now, table, &old);
+        self.watch_next_hops(now, table);
         self.adopt_addresses(now, &old);
         self.adopt_groups(now, table, &old);
         self.adopt_peers(now, table);
@@ -78,7 +80,7 @@ impl Machine {
             table.peers.iter().map(|peer| (&peer.name, peer)).collect();
         for peer in &mut self.peers {
             let stays = tables.get(&peer.name).filter(|table| peer.is(table));
-            if stays.is_none() && peer.is_host && peer.reported_mtu < peer.link_mtu() {
+            if stays.is_none() && peer.reported_mtu < peer.link_mtu() {
                 let (name, mtu) = (peer.name.clone(), peer.link_mtu());
                 self.net.actions.push_back(Action::PathMtu { name, mtu });
             }
@@ -92,6 +94,7 @@ impl Machine {
             let resolved = peer
                 .paths
                 .iter()
+                .filter(|path| path.is_used)
                 .find_map(|path| Some((path.link, self.net.address(&path.table)?)));
             let Some((link, mac)) = resolved else { continue };
             watch.give_up(now, &mut self.random);
@@ -109,8 +112,8 @@ impl Machine {
     pub(super) fn leaving_tick(&mut self, now: Duration, remote: IpAddr) -> Option<Duration> {
         let leaving = self.leaving.get_mut(&remote)?;
         let (control, _) = leaving.watch.tick(now, &mut self.random);
-        let packet =
-            control.and_then(|control| leaving.watch.packet(leaving.addresses, &control, None));
+        let packet = control
+            .and_then(|control| leaving.watch.packet(leaving.addresses, &control.build(), 0));
         let (key, mac) = (leaving.link, leaving.mac);
         let due = leaving.watch.due().filter(|due| *due <= leaving.until);
         if let (Some(packet), Some(link)) = (packet, self.number(key)) {
@@ -192,11 +195,16 @@ impl Machine {
             .collect();
         let mut identities = self.identities(old.values());
         self.by_address.clear();
+        self.min_ping_interval = min_ping_interval(table);
+        let vteps = &table.vteps;
         for (index, table) in table.peers.iter().enumerate() {
+            let was_multipath = old.get(&table.name).is_some_and(Peer::is_multipath);
             let known = old.remove(&table.name).filter(|peer| peer.is(table));
             let is_new = known.is_none();
             let mut peer = known.unwrap_or_else(|| Peer::new(table));
             peer.encapsulation = table.encapsulation;
+            let vtep = vteps.iter().find(|vtep| vtep.is_ipv4() == table.remote.is_ipv4());
+            peer.ping_source = vtep.copied().unwrap_or(table.local);
             peer.set_paths(now, table, &self.net, &mut self.random);
             let hops = peer.hops(&self.net);
             let is_idle = peer.is_host && self.idle.contains(&peer.name);
@@ -220,6 +228,11 @@ impl Machine {
                     peer.watch = Some(watch);
                     self.leaving.remove(&peer.remote);
                 }
+            }
+            peer.plan_probes(now, self.min_ping_interval, &mut self.random);
+            peer.select_paths(now, &self.net);
+            if was_multipath || peer.is_multipath() {
+                self.net.actions.push_back(peer.selection());
             }
             if is_new {
                 peer.reported_mtu = peer.mtu();
@@ -248,10 +261,12 @@ impl Machine {
         }
         for ((link, ip), neighbor) in &self.net.neighbors {
             self.schedule.set(Timer::Neighbor(*link, *ip), neighbor.due());
+            self.schedule.set(Timer::NextHop(*link, *ip), neighbor.watch.map(|watch| watch.due()));
         }
         for (index, peer) in self.peers.iter().enumerate() {
             let due = peer.watch.as_ref().and_then(Watch::due);
             self.schedule.set(Timer::Watch(index), due);
+            self.schedule.set(Timer::Probe(index), peer.probe_due());
             for (number, path) in peer.paths.iter().enumerate() {
                 self.schedule.set(Timer::Path(index, number), Some(path.mtu.due()));
             }

@@ -181,21 +181,20 @@ impl Watch {
         self.session.admin_down(now, random)
     }
 
-    /// The IP packet that carries a control packet.
+    /// The IP packet that carries `payload`, a control packet with its trailers. Each `copy` of a packet has another
+    /// source port, so that routers do not hash all of them onto one link.
     pub(super) fn packet(
         &self,
         (local, remote): (IpAddr, IpAddr),
-        control: &Control,
-        trailer: Option<Trailer>,
+        payload: &[u8],
+        copy: u16,
     ) -> Option<Vec<u8>> {
         let port = match self.hops {
             Hops::Single => PORT_SINGLE_HOP,
             Hops::Multi => PORT_MULTIHOP,
         };
-        let ports = (self.source_port, port);
-        let mut payload = control.build();
-        payload.extend(trailer.into_iter().flat_map(Trailer::build));
-        let datagram = Datagram::build((local, remote), ports, &payload, true)?;
+        let ports = (self.source_port ^ copy, port);
+        let datagram = Datagram::build((local, remote), ports, payload, true)?;
         let mut header = Header::new(local, remote, PROTOCOL_UDP, TTL);
         header.dscp = DSCP;
         header.packet(&datagram)

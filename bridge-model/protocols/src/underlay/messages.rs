@@ -22,6 +22,15 @@ const RETRY: Duration = Duration::from_millis(250);
 /// Time after which a resolved next hop is requested again, or evicted.
 const REFRESH: Duration = Duration::from_secs(5);
 
+/// The paths by which a host message is sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Spread {
+    /// One path that is in use, for a message that must not arrive twice.
+    OnePath,
+    /// Every path, so that a failure loses nothing even before it is detected. The receiver must discard the copies.
+    AllPaths,
+}
+
 #[derive(Clone, Debug, Default)]
 pub(super) struct Messages {
     vteps: Vec<IpAddr>,
@@ -47,7 +56,7 @@ impl Messages {
 
 impl Machine {
     /// Sends a message from this host's VTEP address. Like any datagram it may be lost without notice.
-    pub fn send_message(&mut self, now: Duration, to: IpAddr, payload: &[u8]) {
+    pub fn send_message(&mut self, now: Duration, to: IpAddr, payload: &[u8], spread: Spread) {
         if !is_host_address(to) || self.local.contains(&to) {
             return;
         }
@@ -57,23 +66,26 @@ impl Machine {
             Some(Encapsulation::Vxlan { port, .. }) => Carrier::Vxlan(port),
             None => Carrier::Vxlan(DEFAULT_PORT),
         };
-        let paths = match peer {
-            Some(peer) => peer.paths.iter().map(|path| path.table.clone()).collect(),
+        let mut paths: Vec<PathTable> = match peer {
+            Some(peer) => {
+                let paths =
+                    peer.paths.iter().filter(|path| path.is_used || spread == Spread::AllPaths);
+                paths.map(|path| path.table.clone()).collect()
+            }
             None => self.route(to),
         };
-        let Some(path) = paths.iter().min_by_key(|path| !self.net.is_resolved(path)) else {
-            return;
-        };
-        let vtep = self.messages.vteps.iter().find(|vtep| vtep.is_ipv4() == to.is_ipv4());
-        let from = vtep.copied().or_else(|| self.net.link(path.link)?.source_for(to));
-        let Some(packet) = from.and_then(|from| host_message::build((from, to), carrier, payload))
-        else {
-            return;
-        };
-        if self.net.neighbors.contains_key(&(path.link, path.next_hop)) {
-            self.net.send_packet(path, &packet);
-        } else {
-            self.resolve_and_send(now, path, packet);
+        paths.sort_by_key(|path| (!self.net.is_resolved(path), self.net.is_silent(path)));
+        paths.truncate(if spread == Spread::OnePath { 1 } else { Route::MAX_NEXT_HOPS });
+        let vtep = self.messages.vteps.iter().find(|vtep| vtep.is_ipv4() == to.is_ipv4()).copied();
+        for path in &paths {
+            let from = vtep.or_else(|| self.net.link(path.link)?.source_for(to));
+            let packet = from.and_then(|from| host_message::build((from, to), carrier, payload));
+            let Some(packet) = packet else { continue };
+            if self.net.neighbors.contains_key(&(path.link, path.next_hop)) {
+                self.net.send_packet(path, &packet);
+            } else {
+                self.resolve_and_send(now, path, packet);
+            }
         }
     }
 

@@ -1,5 +1,5 @@
 //! The protocols that a host speaks on its underlay, without I/O: ARP, neighbour discovery, IGMP,
-//! MLD, ping, BFD, host messages, and the search for the path MTU.
+//! MLD, ping, BFD, host messages, path liveness, and the search for the path MTU.
 //!
 //! [`Machine`] runs them all for one host. It takes frames and the time, and returns [`Action`]s:
 //!
@@ -7,7 +7,7 @@
 //!   configure(now, table)  frame(now, link, bytes)  tick(now)
 //!             \                   |                  /        ^
 //!              v                  v                 v         | due()
-//!            neighbours      BFD sessions      path MTU probes
+//!            neighbours      BFD sessions      probes of paths
 //!                                 |
 //!                              poll() -> Send, Resolved, PeerDown, ...
 //! ```
@@ -19,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
+use bridge_model::compile::PathTable;
 use bridge_model::topology::IpFamily;
 use bridge_model::types::{MacAddr, Name, UnderlayId};
 use wire::bfd::{Control, Diagnostic, Trailer};
@@ -32,8 +33,11 @@ mod idle;
 mod liveness;
 mod membership;
 mod messages;
+mod multipath;
 mod neighbor;
 mod net;
+mod next_hop_watch;
+mod path_health;
 mod path_mtu;
 mod peer;
 mod quote;
@@ -43,7 +47,11 @@ mod receive;
 mod schedule;
 mod view;
 
-pub use view::{BfdView, Hops, NeighborState, NeighborView, PathMtuState, PathMtuView, PeerView};
+pub use messages::Spread;
+pub use view::{
+    BfdView, Hops, NeighborState, NeighborView, PathMtuState, PathMtuView, PathState, PathView,
+    PeerView,
+};
 
 use announce::Announcer;
 use configure::Leaving;
@@ -106,12 +114,21 @@ pub enum Action {
         /// The new trailer.
         trailer: Option<Trailer>,
     },
-    /// The path MTU to a host has changed. Not reported for external VTEPs, many of which rate-limit pings;
-    /// [`Machine::peers`] shows their results.
-    PathMtu {
-        /// The name of the peer host.
+    /// The paths that carry a peer's flows have changed. Repeated for all peers with several paths after each
+    /// [`Machine::configure`].
+    Paths {
+        /// The name of the host or tunnel.
         name: Name,
-        /// The largest IP packet that reaches the host, in bytes.
+        /// The paths to use; not empty if the peer has a path.
+        used: Vec<PathTable>,
+        /// The other paths.
+        avoided: Vec<PathTable>,
+    },
+    /// The path MTU to a peer has changed.
+    PathMtu {
+        /// The name of the host or tunnel.
+        name: Name,
+        /// The largest IP packet that reaches the peer by all its paths, in bytes.
         mtu: u16,
     },
     /// A host message has arrived. Neither its source nor its payload is authenticated.
@@ -152,6 +169,8 @@ pub struct Machine {
     leaving: BTreeMap<IpAddr, Leaving>,
     /// The hosts with which no frames are exchanged; see [`Self::set_idle`].
     idle: BTreeSet<Name>,
+    /// The shortest interval between two rounds of pings on the paths of a peer.
+    min_ping_interval: Duration,
     messages: Messages,
     reach: Reach,
     schedule: Schedule<Timer>,
@@ -167,8 +186,12 @@ enum Timer {
     Announce(UnderlayId, IpAddr),
     /// The next solicitation of a neighbour.
     Neighbor(UnderlayId, IpAddr),
+    /// The next check of a watched next hop.
+    NextHop(UnderlayId, IpAddr),
     /// The BFD session of a peer.
     Watch(usize),
+    /// The next pings on the paths of a peer, or the end of a path's hold-down.
+    Probe(usize),
     /// The path MTU probes of one path of a peer.
     Path(usize, usize),
     /// A removed session that still signals `AdminDown`.
@@ -192,6 +215,7 @@ impl Machine {
             by_address: BTreeMap::new(),
             leaving: BTreeMap::new(),
             idle: BTreeSet::new(),
+            min_ping_interval: Duration::ZERO,
             messages: Messages::default(),
             reach: Reach::default(),
             schedule: Schedule::default(),
@@ -209,10 +233,14 @@ impl Machine {
             let next = match timer {
                 Timer::Membership(link, family) => self.membership_tick(now, (link, family)),
                 Timer::Announce(link, ip) => self.announce(now, (link, ip)),
-                Timer::Neighbor(link, ip) => {
-                    self.net.neighbor_tick(now, (link, ip), &mut self.random)
-                }
+                Timer::Neighbor(link, ip) => self.change_next_hop(now, (link, ip), |machine| {
+                    machine.net.neighbor_tick(now, (link, ip), &mut machine.random)
+                }),
+                Timer::NextHop(link, ip) => self.change_next_hop(now, (link, ip), |machine| {
+                    machine.check_next_hop(now, (link, ip))
+                }),
                 Timer::Watch(peer) => self.watch_tick(now, peer),
+                Timer::Probe(peer) => self.probe_tick(now, peer),
                 Timer::Path(peer, path) => self.path_tick(now, peer, path),
                 Timer::Leaving(remote) => self.leaving_tick(now, remote),
                 Timer::Reach => self.reach_tick(now),
@@ -258,9 +286,35 @@ impl Machine {
         self.announcer.tick(now, key)
     }
 
+    /// Runs `change`. If the next hop has been resolved or lost, or has fallen silent or recovered, its peers select
+    /// their paths again.
+    fn change_next_hop<T>(
+        &mut self,
+        now: Duration,
+        (link, next_hop): (UnderlayId, IpAddr),
+        change: impl FnOnce(&mut Self) -> T,
+    ) -> T {
+        let table = PathTable { link, next_hop };
+        let status = |net: &Net| (net.is_resolved(&table), net.is_silent(&table));
+        let before = status(&self.net);
+        let result = change(self);
+        if status(&self.net) != before {
+            for index in 0..self.peers.len() {
+                if self.peers[index].paths.iter().any(|path| path.table == table) {
+                    self.update_paths(now, index);
+                }
+            }
+        }
+        result
+    }
+
     fn watch_tick(&mut self, now: Duration, index: usize) -> Option<Duration> {
-        let watch = self.peers.get_mut(index)?.watch.as_mut()?;
-        let (send, verdict) = watch.tick(now, &mut self.random);
+        let peer = self.peers.get_mut(index)?;
+        let (send, verdict) = peer.watch.as_mut()?.tick(now, &mut self.random);
+        // Only periodic packets begin a round, so that rounds are an interval apart.
+        if send.is_some() && peer.is_probed_by_bfd() {
+            peer.begin_round(&self.net);
+        }
         self.apply_bfd_result(now, index, send.as_ref(), verdict);
         self.peers.get(index)?.watch.as_ref()?.due()
     }
@@ -319,12 +373,12 @@ impl Machine {
         self.peers.get(index)?.paths.get(number).map(|path| path.mtu.due())
     }
 
-    /// Reports a host's path MTU to the caller if it has changed.
+    /// Reports a peer's path MTU to the caller if it has changed.
     fn report_mtu(&mut self, index: usize) {
         let Some(peer) = self.peers.get_mut(index) else { return };
         let mtu = peer.mtu();
         // An MTU of 0 means that the peer has no path.
-        if peer.is_host && mtu != peer.reported_mtu && mtu != 0 {
+        if mtu != peer.reported_mtu && mtu != 0 {
             peer.reported_mtu = mtu;
             self.net.actions.push_back(Action::PathMtu { name: peer.name.clone(), mtu });
         }

@@ -28,6 +28,7 @@ use std::time::Duration;
 use bridge_model::types::{MacAddr, UnderlayId};
 
 use super::discovery::Recipient;
+use super::next_hop_watch::NextHopWatch;
 use super::random::Random;
 use super::view::{NeighborState, NeighborView};
 
@@ -106,6 +107,8 @@ pub(super) struct Neighbor {
     last_solicited: Duration,
     /// A solicitation is pending, so a reply counts as solicited.
     awaits_reply: bool,
+    /// The frequent checks, if the next hop is watched.
+    pub(super) watch: Option<NextHopWatch>,
 }
 
 impl Neighbor {
@@ -119,6 +122,7 @@ impl Neighbor {
             sent: 0,
             last_solicited: now,
             awaits_reply: false,
+            watch: None,
         }
     }
 
@@ -141,8 +145,20 @@ impl Neighbor {
         matches!(self.state, NeighborState::Failed)
     }
 
-    pub(super) const fn view(&self, link: UnderlayId, ip: IpAddr) -> NeighborView {
-        NeighborView { link, ip, state: self.state, mac: self.mac, since: self.since }
+    pub(super) fn is_silent(&self) -> bool {
+        self.has_failed() || self.watch.is_some_and(|watch| watch.is_silent())
+    }
+
+    pub(super) fn view(&self, link: UnderlayId, ip: IpAddr) -> NeighborView {
+        let Self { state, mac, since, .. } = *self;
+        NeighborView { link, ip, state, mac, since, is_silent: self.is_silent() }
+    }
+
+    /// Handles the expiry of the watch's timer, and returns where to send the check, if anywhere.
+    pub(super) fn check(&mut self, now: Duration) -> Option<Recipient> {
+        let recipient = self.watch.as_mut()?.tick(now, self.mac)?;
+        self.awaits_reply = true;
+        Some(recipient)
     }
 
     fn enter(&mut self, now: Duration, state: NeighborState) {
@@ -232,6 +248,9 @@ impl Neighbor {
     fn confirm(&mut self, now: Duration, random: &mut Random) {
         self.enter(now, NeighborState::Reachable);
         self.awaits_reply = false;
+        if let Some(watch) = &mut self.watch {
+            watch.record_reply();
+        }
         let lasts = random.share(REACHABLE_TIME, 50..=150);
         self.due = Some(now + lasts.saturating_sub(PROBING));
     }

@@ -25,8 +25,8 @@ pub(super) type LinkKey = (InterfaceId, Option<VlanId>);
 pub(super) enum Owner {
     /// This state machine.
     Us,
-    /// The kernel, which answers ARP, ND and ping, and announces its addresses. This machine only solicits, from the
-    /// same addresses.
+    /// The kernel, which answers ARP, ND and the pings that fit its tap, and announces its addresses. This machine
+    /// solicits from the same addresses.
     Kernel,
 }
 
@@ -39,6 +39,8 @@ pub(super) struct Link {
     pub(super) mtu: u16,
     pub(super) addresses: Vec<IpNet>,
     pub(super) owner: Owner,
+    /// The largest IP packet that the kernel gets, in bytes; 0 if it gets none.
+    pub(super) kernel_mtu: u16,
     pub(super) has_carrier: bool,
 }
 
@@ -51,6 +53,7 @@ impl Link {
             mtu: table.mtu,
             addresses: table.addresses.clone(),
             owner: if table.kernel.is_some() { Owner::Kernel } else { Owner::Us },
+            kernel_mtu: table.kernel_mtu,
             has_carrier,
         }
     }
@@ -113,6 +116,11 @@ impl Net {
     /// Whether the next hop of a path is resolved and its link has carrier.
     pub(super) fn is_resolved(&self, path: &PathTable) -> bool {
         self.address(path).is_some()
+    }
+
+    /// Whether the next hop of a path has stopped answering.
+    pub(super) fn is_silent(&self, path: &PathTable) -> bool {
+        self.neighbors.get(&(path.link, path.next_hop)).is_some_and(Neighbor::is_silent)
     }
 
     /// The MAC that frames for a path are sent to.

@@ -8,8 +8,9 @@
 //!     `-----------------------------------------> Raise ---passed-------'
 //! ```
 //!
-//! A router's "too big" message is never trusted on its own. Either it quotes one of our pings with its unguessable
-//! identifier, or it only triggers a probe (RFC 8899 section 4.6, against RFC 5927's blind throughput reduction).
+//! A router's "too big" message counts if it quotes one of our pings with its unguessable identifier. One that quotes a
+//! tunnel packet only triggers a probe (RFC 8899 section 4.6, against RFC 5927's blind throughput reduction), unless
+//! the peer answers no pings: then it is the only evidence, and holds for ten minutes (RFC 1191, RFC 8201).
 
 use std::time::Duration;
 
@@ -102,6 +103,10 @@ pub(super) struct PathMtu {
     phase: Phase,
     probe: Option<SizeProbe>,
     is_confirmed: bool,
+    /// Whether a probe has ended without any reply, and none has come since.
+    is_silent: bool,
+    /// Whether a router has reported `mtu`, rather than a search having found it.
+    is_reported: bool,
     round_trip: Option<Duration>,
     due: Duration,
     raise_at: Duration,
@@ -121,6 +126,8 @@ impl PathMtu {
             phase: Phase::Rest,
             probe: None,
             is_confirmed: false,
+            is_silent: false,
+            is_reported: false,
             round_trip: None,
             due: now + random.share(WAIT_MAX, 0..=100),
             raise_at: now + RAISE,
@@ -138,6 +145,10 @@ impl PathMtu {
 
     pub(super) const fn due(&self) -> Duration {
         self.due
+    }
+
+    pub(super) const fn is_silent(&self) -> bool {
+        self.is_silent
     }
 
     pub(super) const fn state(&self) -> PathMtuState {
@@ -223,13 +234,21 @@ impl PathMtu {
         let sent = |pings: &[(u32, Duration)]| pings.iter().find(|(ping, _)| *ping == id).copied();
         if let Some((_, at)) = sent(&probe.short) {
             probe.short_passed = true;
-            self.round_trip = Some(now.saturating_sub(at));
+            self.record_round_trip(now, at);
         } else if let Some((_, at)) = sent(&probe.long)
             && len == usize::from(probe.size)
         {
-            self.round_trip = Some(now.saturating_sub(at));
             let size = probe.size;
+            self.record_round_trip(now, at);
             self.apply_verdict(now, size, Verdict::Passed, random);
+        }
+    }
+
+    fn record_round_trip(&mut self, now: Duration, sent: Duration) {
+        self.round_trip = Some(now.saturating_sub(sent));
+        // An MTU that was accepted while the peer was silent can be verified now.
+        if std::mem::take(&mut self.is_silent) {
+            self.raise_at = now;
         }
     }
 
@@ -250,14 +269,39 @@ impl PathMtu {
         }
     }
 
+    /// Lowers the MTU to the one that a router reports for a tunnel packet, without a probe.
+    pub(super) fn accept(&mut self, now: Duration, mtu: u32) {
+        if let Some(mtu) =
+            u16::try_from(mtu).ok().filter(|mtu| (self.floor..self.mtu).contains(mtu))
+        {
+            (self.mtu, self.is_reported) = (mtu, true);
+            self.raise_at = now + RAISE;
+            self.rest(now + CHECK);
+        }
+    }
+
+    /// Handles a probe that got no reply at all. An MTU that a router has reported returns to the link's MTU
+    /// when no router objects to a ping of that size any more.
+    fn record_silence(&mut self, now: Duration, size: u16, pause: Duration) {
+        let was_silent = std::mem::replace(&mut self.is_silent, true);
+        self.is_confirmed = false;
+        if was_silent && self.phase == Phase::Raise {
+            self.mtu = size;
+        }
+        let may_grow = self.is_reported && self.mtu < self.link_mtu && now >= self.raise_at;
+        if self.phase == Phase::Check && may_grow {
+            self.phase = Phase::Raise;
+            self.begin(now, self.link_mtu);
+        } else {
+            self.rest(pause);
+        }
+    }
+
     fn apply_verdict(&mut self, now: Duration, size: u16, verdict: Verdict, random: &mut Random) {
         let pause = now + random.share(CHECK, 90..=110);
         match (self.phase, verdict) {
             (Phase::Rest, _) => {}
-            (_, Verdict::Silence) => {
-                self.is_confirmed = false;
-                self.rest(pause);
-            }
+            (_, Verdict::Silence) => self.record_silence(now, size, pause),
             (Phase::Check, Verdict::Passed) => {
                 self.is_confirmed = true;
                 if self.mtu < self.link_mtu && now >= self.raise_at {
@@ -267,11 +311,8 @@ impl PathMtu {
                     self.rest(pause);
                 }
             }
-            (Phase::Check, Verdict::TooBig(mtu)) => {
-                self.settle(now, mtu);
-                self.phase = Phase::Check;
-                self.begin(now, mtu);
-            }
+            (Phase::Check, Verdict::TooBig(mtu)) => self.check_reported(now, mtu),
+            (Phase::Raise, Verdict::TooBig(mtu)) if self.is_silent => self.check_reported(now, mtu),
             (Phase::Check, Verdict::Lost) if size <= self.floor => {
                 self.is_confirmed = false;
                 self.rest(pause);
@@ -330,8 +371,16 @@ impl PathMtu {
         }
     }
 
+    /// Adopts the MTU that a router has reported for a ping, and probes it in case a later router takes less.
+    fn check_reported(&mut self, now: Duration, mtu: u16) {
+        self.settle(now, mtu);
+        self.is_reported = true;
+        self.phase = Phase::Check;
+        self.begin(now, mtu);
+    }
+
     fn settle(&mut self, now: Duration, mtu: u16) {
-        self.mtu = mtu;
+        (self.mtu, self.is_reported) = (mtu, false);
         self.is_confirmed = true;
         self.raise_at = now + RAISE;
     }

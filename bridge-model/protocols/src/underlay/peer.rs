@@ -5,15 +5,17 @@ use std::time::Duration;
 
 use bridge_model::compile::{Encapsulation, PathTable, PeerTable};
 use bridge_model::types::Name;
-use wire::bfd::Control;
+use wire::bfd::{Control, PathTrailer, Trailer};
 use wire::icmp;
 use wire::ip::{IPV4_HEADER_LEN, IPV6_HEADER_LEN};
 
 use super::liveness::Watch;
+use super::multipath::Probing;
 use super::net::{LinkKey, Net};
+use super::path_health::PathHealth;
 use super::path_mtu::{PathMtu, Ping};
 use super::random::Random;
-use super::view::{Hops, PathMtuState, PathMtuView, PeerView};
+use super::view::{Hops, PathMtuState, PathMtuView, PathState, PathView, PeerView};
 
 /// The length of an ICMP echo header in bytes.
 const ECHO_HEADER_LEN: usize = 8;
@@ -24,6 +26,28 @@ pub(super) struct Path {
     pub(super) table: PathTable,
     pub(super) link: LinkKey,
     pub(super) mtu: PathMtu,
+    pub(super) health: PathHealth,
+    /// Whether flows take the path, provided that its next hop is resolved.
+    pub(super) is_used: bool,
+}
+
+impl Path {
+    /// Identifies the path independently of its link's index in a table.
+    const fn key(&self) -> (LinkKey, IpAddr) {
+        (self.link, self.table.next_hop)
+    }
+
+    const fn view(&self) -> PathView {
+        PathView {
+            link: self.table.link,
+            next_hop: self.table.next_hop,
+            state: self.health.state(),
+            since: self.health.since(),
+            is_used: self.is_used,
+            failures: self.health.failures(),
+            mtu: self.mtu.mtu(),
+        }
+    }
 }
 
 /// A host or external VTEP at the far end of a tunnel.
@@ -33,9 +57,14 @@ pub(super) struct Peer {
     pub(super) is_host: bool,
     pub(super) local: IpAddr,
     pub(super) remote: IpAddr,
+    /// The source address of pings. It is never the anycast address, whose replies may reach a sibling.
+    pub(super) ping_source: IpAddr,
     pub(super) encapsulation: Encapsulation,
     pub(super) paths: Vec<Path>,
+    pub(super) probing: Probing,
     pub(super) watch: Option<Watch>,
+    /// The position, among the paths in use, of the one that carried the last BFD packet.
+    turn: usize,
     /// Since when no frames have been exchanged with the peer.
     pub(super) idle_since: Option<Duration>,
     /// The path MTU last reported to the caller; the link MTU if none has been reported yet.
@@ -50,9 +79,12 @@ impl Peer {
             is_host: table.is_host,
             local: table.local,
             remote: table.remote,
+            ping_source: table.local,
             encapsulation: table.encapsulation,
             paths: Vec::new(),
+            probing: Probing::default(),
             watch: None,
+            turn: 0,
             idle_since: None,
             reported_mtu: 0,
         }
@@ -64,7 +96,7 @@ impl Peer {
             == (&table.name, table.is_host, table.local, table.remote)
     }
 
-    /// Sets the paths from a table, keeping the MTU state of those that the peer already had.
+    /// Sets the paths from a table, keeping the state of those that the peer already had.
     pub(super) fn set_paths(
         &mut self,
         now: Duration,
@@ -73,20 +105,33 @@ impl Peer {
         random: &mut Random,
     ) {
         let mut old = std::mem::take(&mut self.paths);
-        for path in &table.paths {
-            let Some(link) = net.link(path.link) else { continue };
-            let known = old
-                .iter()
-                .position(|old| old.link == link.key && old.table.next_hop == path.next_hop);
-            let mtu = match known {
+        let order: Vec<_> = old.iter().map(Path::key).collect();
+        let paths = table.paths.iter().take(PathTrailer::MAX_PATHS);
+        let paths = paths.filter_map(|path| Some((path, net.link(path.link)?)));
+        // A new path must prove itself if flows have another to stay on.
+        let has_other = paths.clone().any(|(path, link)| {
+            order.contains(&(link.key, path.next_hop)) && net.is_resolved(path)
+        });
+        let first_state = if has_other { PathState::HoldDown } else { PathState::Up };
+        for (path, link) in paths {
+            let known = old.iter().position(|old| old.key() == (link.key, path.next_hop));
+            self.paths.push(match known {
                 Some(index) => {
-                    let mut mtu = old.swap_remove(index).mtu;
-                    mtu.set_link_mtu(now, link.mtu);
-                    mtu
+                    let mut known = old.swap_remove(index);
+                    known.mtu.set_link_mtu(now, link.mtu);
+                    Path { table: path.clone(), ..known }
                 }
-                None => PathMtu::new(now, link.mtu, self.remote.is_ipv4(), random),
-            };
-            self.paths.push(Path { table: path.clone(), link: link.key, mtu });
+                None => Path {
+                    table: path.clone(),
+                    link: link.key,
+                    mtu: PathMtu::new(now, link.mtu, self.remote.is_ipv4(), random),
+                    health: PathHealth::new(now, first_state),
+                    is_used: true,
+                },
+            });
+        }
+        if !self.paths.iter().map(Path::key).eq(order) {
+            self.restart_rounds();
         }
     }
 
@@ -110,23 +155,39 @@ impl Peer {
         self.paths.iter().map(|path| path.mtu.link_mtu()).min().unwrap_or(0)
     }
 
-    /// Sends a control packet by the first path whose next hop is known.
+    /// Sends a control packet so that the session survives the loss of a path. A peer that acknowledges probes gets a
+    /// copy by every path. For any other the paths in use take turns, which keeps to the negotiated rate (RFC 5880
+    /// section 6.8.7).
     pub(super) fn send_control(&mut self, now: Duration, control: &Control, net: &mut Net) {
-        let Some(watch) = &mut self.watch else { return };
-        let path = self.paths.iter().find(|path| net.is_resolved(&path.table));
-        let has_left = path.is_some_and(|path| {
-            watch
-                .packet((self.local, self.remote), control, net.trailer.filter(|_| self.is_host))
-                .is_some_and(|packet| net.send_packet(&path.table, &packet))
-        });
-        watch.record_send(now, has_left);
+        let Some(watch) = &self.watch else { return };
+        let is_copied = self.is_probed_by_bfd();
+        let mut paths: Vec<(usize, &Path)> = self.paths.iter().enumerate().collect();
+        paths.retain(|(_, path)| net.is_resolved(&path.table) && (is_copied || path.is_used));
+        if !is_copied && !paths.is_empty() {
+            self.turn = (self.turn + 1) % paths.len();
+            paths.swap(0, self.turn);
+            paths.truncate(1);
+        }
+        let mut has_left = false;
+        for (index, path) in paths {
+            let mut payload = control.build();
+            payload
+                .extend(net.trailer.filter(|_| self.is_host).into_iter().flat_map(Trailer::build));
+            payload.extend(self.path_trailer(index).iter().flat_map(PathTrailer::build));
+            let copy = u16::try_from(index).ok().filter(|_| is_copied).unwrap_or(0);
+            let packet = watch.packet((self.local, self.remote), &payload, copy);
+            has_left |= packet.is_some_and(|packet| net.send_packet(&path.table, &packet));
+        }
+        if let Some(watch) = &mut self.watch {
+            watch.record_send(now, has_left);
+        }
     }
 
     /// Builds a ping of the given IP packet size, with zeros as data.
     pub(super) fn ping(&self, ping: Ping) -> Option<Vec<u8>> {
         let ip = if self.remote.is_ipv4() { IPV4_HEADER_LEN } else { IPV6_HEADER_LEN };
         let data = vec![0; usize::from(ping.size).checked_sub(ip + ECHO_HEADER_LEN)?];
-        icmp::echo((self.local, self.remote), false, ping.id, &data)
+        icmp::echo((self.ping_source, self.remote), false, ping.id, &data)
     }
 
     pub(super) fn view(&self) -> PeerView {
@@ -144,6 +205,7 @@ impl Peer {
             name: self.name.clone(),
             bfd: self.watch.as_ref().map(Watch::view),
             path_mtu: PathMtuView { mtu: self.mtu(), link_mtu: self.link_mtu(), state },
+            paths: self.paths.iter().map(Path::view).collect(),
         }
     }
 }

@@ -60,7 +60,8 @@ impl<'p> Quote<'p> {
 
     /// Classifies the quoted packet; `None` unless we send such packets to `peer`.
     pub(super) fn of(&self, peer: &Peer) -> Option<Quoted> {
-        if self.source != peer.local || self.destination != peer.remote {
+        if ![peer.local, peer.ping_source].contains(&self.source) || self.destination != peer.remote
+        {
             return None;
         }
         let [kind, code, to @ ..] = *self.payload;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bridge_model::topology::IpFamily;
 use bridge_model::types::{IndividualMac, MacAddr, UnderlayId};
-use wire::bfd::{Control, PORT_MULTIHOP, PORT_SINGLE_HOP, Trailer};
+use wire::bfd::{Control, PORT_MULTIHOP, PORT_SINGLE_HOP, PathTrailer, Trailer};
 use wire::ethernet::{HEADER_LEN, Header};
 use wire::icmp::Message;
 use wire::ip::{
@@ -95,7 +95,9 @@ impl Machine {
             if let Some(mac) = info.mac {
                 self.message_hop_resolved(now, (link, ip), mac);
             }
-            let is_new = self.net.record_neighbor(now, (link, ip), &info, &mut self.random);
+            let is_new = self.change_next_hop(now, (link, ip), |machine| {
+                machine.net.record_neighbor(now, (link, ip), &info, &mut machine.random)
+            });
             let due = self.net.neighbors.get(&(link, ip)).and_then(super::neighbor::Neighbor::due);
             self.schedule.set(Timer::Neighbor(link, ip), due);
             if is_new {
@@ -169,8 +171,9 @@ impl Machine {
             Some(Message::EchoRequest { id, data }) => {
                 let len = packet.payload.len() + header_len(packet.source);
                 let fits = |mtu: u16| len <= usize::from(mtu);
+                // The kernel answers only the pings that fit its tap.
                 let us = self.net.link(link);
-                let owns = us.is_some_and(|link| link.owner == Owner::Us && fits(link.mtu));
+                let owns = us.is_some_and(|link| !fits(link.kernel_mtu) && fits(link.mtu));
                 let is_peer = self.by_address.contains_key(&packet.source);
                 let responder = self.responders.of(is_peer);
                 let answer = owns.then(|| responder.answer(now, packet, id, data)).flatten();
@@ -187,9 +190,10 @@ impl Machine {
     fn handle_echo_reply(&mut self, now: Duration, packet: &Packet<'_>, id: u32) {
         let Some(&index) = self.by_address.get(&packet.source) else { return };
         let Some(peer) = self.peers.get_mut(index) else { return };
-        if packet.destination != peer.local {
+        if packet.destination != peer.ping_source {
             return;
         }
+        peer.record_ping_reply(id);
         let len = packet.payload.len() + header_len(packet.source);
         for (number, path) in peer.paths.iter_mut().enumerate() {
             path.mtu.record_reply(now, id, len, &mut self.random);
@@ -206,6 +210,7 @@ impl Machine {
         let Some(peer) = self.peers.get_mut(index) else { return };
         let Some(quoted) = quote.of(peer) else { return };
         let passes = usize::try_from(mtu).is_ok_and(|mtu| mtu >= quote.len);
+        let answers_pings = !peer.paths.iter().all(|path| path.mtu.is_silent());
         for (number, path) in peer.paths.iter_mut().enumerate() {
             if passes || quote.len > usize::from(path.mtu.link_mtu()) {
                 continue;
@@ -217,7 +222,8 @@ impl Machine {
                         path.mtu.too_big(now, id, mtu, &mut self.random);
                     }
                 }
-                Quoted::Traffic => path.mtu.hint(now),
+                Quoted::Traffic if answers_pings => path.mtu.hint(now),
+                Quoted::Traffic => path.mtu.accept(now, mtu),
             }
             self.schedule.set(Timer::Path(index, number), Some(path.mtu.due()));
         }
@@ -254,6 +260,10 @@ impl Machine {
             self.net.actions.push_back(Action::Trailer { name: peer.name.clone(), trailer });
         }
         let (send, verdict) = watch.receive(now, &control, &mut self.random);
+        peer.record_path_trailer(PathTrailer::parse(datagram.payload));
+        if peer.is_multipath() {
+            self.update_paths(now, index);
+        }
         self.apply_bfd_result(now, index, send.as_ref(), verdict);
         let watch = self.peers.get(index).and_then(|peer| peer.watch.as_ref());
         self.schedule.set(Timer::Watch(index), watch.and_then(super::liveness::Watch::due));

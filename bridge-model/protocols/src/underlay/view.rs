@@ -1,4 +1,4 @@
-//! Status views of the underlay's neighbours, BFD sessions and path MTUs.
+//! Status views of the underlay's neighbours, BFD sessions and paths.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -48,6 +48,9 @@ pub struct NeighborView {
     pub mac: Option<MacAddr>,
     /// When the next hop entered this state, on the caller's clock.
     pub since: Duration,
+    /// Whether the next hop has stopped answering: it has failed, or it is watched and has missed three checks. In the
+    /// second case its MAC is still in use.
+    pub is_silent: bool,
 }
 
 /// Whether a BFD session is single-hop or multihop.
@@ -123,6 +126,45 @@ pub struct PathMtuView {
     pub state: PathMtuState,
 }
 
+/// The liveness of one path to a peer, best first. Flows use the paths in the best state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum PathState {
+    /// No fault is known.
+    Up,
+    /// The path is new or has recovered, and must work for some seconds before flows move to it.
+    HoldDown,
+    /// The next hop does not answer ARP or ND.
+    NextHopSilent,
+    /// Probes do not reach the peer by this path, while they do by another.
+    Lost,
+}
+
+impl PathState {
+    /// Whether the path has a fault now.
+    pub const fn is_failed(self) -> bool {
+        matches!(self, Self::NextHopSilent | Self::Lost)
+    }
+}
+
+/// The status of one path to a peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PathView {
+    /// The egress link.
+    pub link: UnderlayId,
+    /// The neighbour on that link.
+    pub next_hop: IpAddr,
+    /// The liveness.
+    pub state: PathState,
+    /// When the path entered this state, on the caller's clock.
+    pub since: Duration,
+    /// Whether flows take the path, provided that its next hop is resolved.
+    pub is_used: bool,
+    /// The number of times that the path has failed.
+    pub failures: u64,
+    /// The largest IP packet that reaches the peer by this path, in bytes.
+    pub mtu: u16,
+}
+
 /// The status of a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerView {
@@ -132,4 +174,6 @@ pub struct PeerView {
     pub bfd: Option<BfdView>,
     /// The path MTU to the peer.
     pub path_mtu: PathMtuView,
+    /// The paths to the peer, in the order of the table.
+    pub paths: Vec<PathView>,
 }

@@ -101,6 +101,9 @@ pub struct HostView {
     pub quarantine: Quarantine,
     /// The discovered path MTU of each peer, in bytes, where it is below the link MTU.
     pub path_mtus: BTreeMap<Name, u16>,
+    /// For each external VTEP, the underlay links, by [port name](Name::of_underlay), on which it has only paths that
+    /// its flows avoid.
+    pub avoided_links: BTreeMap<Name, BTreeSet<Name>>,
     /// The cluster's DF assignment. With `None`, DFs are elected from the site.
     pub leases: Option<Leases>,
     /// Hosts that are elected only where no other host carries a VLAN: see
@@ -179,6 +182,7 @@ impl HostView {
             peers_down: BTreeSet::new(),
             quarantine: Quarantine::default(),
             path_mtus: BTreeMap::new(),
+            avoided_links: BTreeMap::new(),
             leases: None,
             passed_over: BTreeSet::new(),
             verdicts: None,
@@ -189,6 +193,11 @@ impl HostView {
             blocked: BTreeMap::new(),
             fabric: Arc::default(),
         }
+    }
+
+    /// Whether the flows to an external VTEP avoid the underlay link with this port name.
+    pub fn avoids(&self, tunnel: &Name, link: &Name) -> bool {
+        self.avoided_links.get(tunnel).is_some_and(|links| links.contains(link))
     }
 
     /// The ID of the interface `name`.

@@ -53,6 +53,8 @@ pub struct UnderlayLinkTable {
     pub addresses: Vec<IpNet>,
     /// The tap that receives packets that Sluice does not handle itself. With `None` they are dropped.
     pub kernel: Option<InterfaceId>,
+    /// The largest IP packet that `kernel` takes, in bytes; 0 without a tap.
+    pub kernel_mtu: u16,
 }
 
 /// The far end of a tunnel: a host or an external VTEP.
@@ -82,8 +84,8 @@ pub struct PeerTable {
     pub ttl: u8,
     /// Selects the frames that may be fragmented.
     pub fragmentation: Fragmentation,
-    /// Up to 8 ECMP paths; empty if there is no route. A flow uses path `flow hash * n >> 16`, or the next one whose
-    /// next hop is resolved.
+    /// Up to 8 ECMP paths; empty if there is no route. A flow uses path `flow hash * n >> 16`, or the next one that
+    /// works and whose next hop is resolved.
     pub paths: Vec<PathTable>,
     /// The largest IP packet that fits every path, in bytes; 0 without a path.
     pub mtu: u16,

@@ -29,6 +29,7 @@ pub(crate) fn update(local: &Local<'_>, numbering: &Numbering, table: &mut Under
         mtu: link.mtu,
         addresses: link.link.addresses.clone(),
         kernel: link.kernel,
+        kernel_mtu: link.kernel.and_then(|id| local.view.interface(id)).map_or(0, |tap| tap.mtu),
     });
     let link_addresses =
         underlay.links.iter().flat_map(|link| &link.link.addresses).map(IpNet::addr);

@@ -61,7 +61,9 @@ impl Extent {
         let (was, is) = (&old.view.quarantine, &new.view.quarantine);
         extent.bridges.extend(is.changes_since(was, new.site, is_gateway));
         let up_or_down = old.view.peers_down.symmetric_difference(&new.view.peers_down);
-        for peer in up_or_down.chain(new.peers.changed(old.peers)) {
+        let (was, is) = (&old.view.avoided_links, &new.view.avoided_links);
+        let rerouted = was.keys().chain(is.keys()).filter(|peer| was.get(*peer) != is.get(*peer));
+        for peer in up_or_down.chain(rerouted).chain(new.peers.changed(old.peers)) {
             if is_gateway(peer) {
                 return None;
             }
@@ -216,6 +218,7 @@ pub(crate) fn has_same_structure(old: Inputs<'_>, site: &Topology, view: &HostVi
         peers_down: _,
         quarantine: _,
         path_mtus: _,
+        avoided_links: _,
         blocked: _,
         fabric: _,
     } = old.view;

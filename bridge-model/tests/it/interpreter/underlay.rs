@@ -100,6 +100,11 @@ impl Interpreter {
         };
         match (packet.protocol, packet.destination) {
             // U7: ICMP.
+            (1, IpAddr::V4(_)) | (58, IpAddr::V6(_))
+                if bytes.len() > usize::from(link.kernel_mtu) =>
+            {
+                Ok(Outcome::Consumed(PuntReason::UnderlayIcmp))
+            }
             (1, IpAddr::V4(_)) | (58, IpAddr::V6(_)) => {
                 Ok(self.protocol(id, PuntReason::UnderlayIcmp, in_flight))
             }

@@ -6,9 +6,11 @@ use bridge_model::compile::PeerTable;
 use bridge_model::types::Name;
 use cluster::metrics::Series;
 use protocols::lacp::{GroupView, Hold, MemberView, WhyNot};
+use protocols::underlay::PathView;
 
 use crate::state::interface::Interface;
 use crate::state::peers::{self, PeerState};
+use crate::state::protocols::ProtocolView;
 use crate::state::{Shared, SiteView};
 
 type Family = cluster::metrics::Family<Sample>;
@@ -21,6 +23,8 @@ pub(super) struct Sample {
     interfaces: Vec<Device>,
     lags: Vec<Lag>,
     tunnels: Vec<Tunnel>,
+    /// The paths of the peers that have several.
+    paths: Vec<Path>,
 }
 
 #[derive(Debug)]
@@ -47,6 +51,39 @@ struct Tunnel {
     is_up: bool,
     path_mtu: u16,
     bfd_ups: Option<u64>,
+}
+
+#[derive(Debug)]
+struct Path {
+    peer: Name,
+    link: Name,
+    next_hop: String,
+    is_up: bool,
+    failures: u64,
+}
+
+impl Path {
+    fn all(site: &SiteView, seen: &ProtocolView) -> Vec<Self> {
+        let path = |peer: &Name, path: &PathView| {
+            let next_hop = seen.neighbor(path.link, path.next_hop)?;
+            Some(Self {
+                peer: peer.clone(),
+                link: peers::link_name(site, path.link)?,
+                next_hop: path.next_hop.to_string(),
+                is_up: path.is_used && !path.state.is_failed() && next_hop.mac.is_some(),
+                failures: path.failures,
+            })
+        };
+        let mut all = Vec::new();
+        for peer in seen.peers.iter().filter(|peer| peer.paths.len() > 1) {
+            all.extend(peer.paths.iter().filter_map(|one| path(&peer.name, one)));
+        }
+        all
+    }
+
+    fn labels(&self) -> [&str; 3] {
+        [self.peer.as_str(), self.link.as_str(), self.next_hop.as_str()]
+    }
 }
 
 impl Sample {
@@ -77,7 +114,8 @@ impl Sample {
         };
         let interfaces = shared.interfaces.all().iter().map(|(_, one)| device(one)).collect();
         let lags = seen.lags.iter().map(lag).collect();
-        Self { interfaces, lags, tunnels: site.tables.underlay.peers.iter().map(tunnel).collect() }
+        let tunnels = site.tables.underlay.peers.iter().map(tunnel).collect();
+        Self { interfaces, lags, tunnels, paths: Path::all(site, &seen) }
     }
 
     fn each_interface(&self, out: &mut Series<'_>, value: fn(&Device) -> u64) -> fmt::Result {
@@ -174,6 +212,18 @@ pub(super) const FAMILIES: &[Family] = &[
         |sample, out| {
             sample.tunnels.iter().try_for_each(|one| out.flag(&[one.peer.as_str()], one.is_up))
         },
+    ),
+    Family::gauge(
+        "sluice_tunnel_path_up",
+        &["peer", "link", "next_hop"],
+        "1 if the path works and carries flows. Only for peers with several paths.",
+        |sample, out| sample.paths.iter().try_for_each(|one| out.flag(&one.labels(), one.is_up)),
+    ),
+    Family::counter(
+        "sluice_tunnel_path_failures_total",
+        &["peer", "link", "next_hop"],
+        "Times that the path was lost or its next hop fell silent. Only for peers with several paths.",
+        |sample, out| sample.paths.iter().try_for_each(|one| out.put(&one.labels(), one.failures)),
     ),
     Family::gauge(
         "sluice_tunnel_path_mtu_bytes",

@@ -9,7 +9,7 @@ use bridge_model::types::{Name, UnderlayId};
 use fwd::counters::{Owner, PortSnapshot, Snapshot};
 use proto::failure::Failure;
 use proto::{field, v1};
-use protocols::underlay::{BfdView, Hops, NeighborState, NeighborView};
+use protocols::underlay::{BfdView, Hops, NeighborState, NeighborView, PathState};
 
 use super::counters::{clear_time, since_clear};
 use super::duration;
@@ -52,17 +52,28 @@ impl Sources<'_> {
     }
 
     fn link_name(&self, link: UnderlayId) -> String {
-        let tables = &self.site.tables;
-        let name = tables.underlay.links.get(link.index()).and_then(|link| tables.link_name(link));
-        name.map(ToString::to_string).unwrap_or_default()
+        peers::link_name(self.site, link).map(|name| name.to_string()).unwrap_or_default()
     }
 
-    fn next_hop(&self, path: &PathTable) -> v1::NextHop {
+    fn next_hop(&self, peer: &Name, path: &PathTable) -> v1::NextHop {
         let mac = self.seen.neighbor(path.link, path.next_hop).and_then(|known| known.mac);
+        let seen = self.seen.path(peer, path);
+        let state = match seen.map(|seen| seen.state) {
+            None => v1::next_hop::State::Unspecified,
+            Some(PathState::Up) => v1::next_hop::State::Up,
+            Some(PathState::HoldDown) => v1::next_hop::State::HoldDown,
+            Some(PathState::NextHopSilent) => v1::next_hop::State::Silent,
+            Some(PathState::Lost) => v1::next_hop::State::Lost,
+        };
         v1::NextHop {
             address: path.next_hop.to_string(),
             link: self.link_name(path.link),
             mac: mac.map(|mac| mac.to_string()).unwrap_or_default(),
+            state: state.into(),
+            duration: seen.map(|seen| duration(self.now.saturating_sub(seen.since))),
+            in_use: mac.is_some() && seen.is_some_and(|seen| seen.is_used),
+            failures: seen.map_or(0, |seen| seen.failures),
+            mtu: seen.map_or(0, |seen| seen.mtu.into()),
         }
     }
 
@@ -122,7 +133,7 @@ impl Sources<'_> {
             local: peer.local.to_string(),
             remote: peer.remote.to_string(),
             state: state.into(),
-            next_hops: peer.paths.iter().map(|path| self.next_hop(path)).collect(),
+            next_hops: peer.paths.iter().map(|path| self.next_hop(&peer.name, path)).collect(),
             mtu: peer.mtu.into(),
             path_mtu: seen.map(|seen| v1::PathMtu {
                 mtu: seen.path_mtu.mtu.into(),
@@ -153,6 +164,7 @@ impl Sources<'_> {
             mac: neighbor.mac.map(|mac| mac.to_string()).unwrap_or_default(),
             state: state.into(),
             duration: Some(duration(self.now.saturating_sub(neighbor.since))),
+            silent: neighbor.is_silent,
         }
     }
 

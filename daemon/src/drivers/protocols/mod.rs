@@ -187,6 +187,13 @@ pub enum Report {
         /// The revision that the host runs, if its packets name one.
         runs: Option<(ClusterId, Revision)>,
     },
+    /// The flows to a peer avoid these underlay links, and no others.
+    AvoidedLinks {
+        /// The host or tunnel.
+        name: Name,
+        /// The links' port names.
+        links: BTreeSet<Name>,
+    },
     /// The path MTU to a peer has changed.
     PathMtu {
         /// The host or tunnel.

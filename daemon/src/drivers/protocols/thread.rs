@@ -6,10 +6,13 @@ use std::time::Duration;
 use bridge_model::types::InterfaceId;
 use cluster::inbox::Inbox;
 use failover::Timing;
+use failover::claims::Claim;
+use failover::heartbeat::Heartbeat;
 use failover::switchover::Relay;
 use fwd::{LiveState, ProtocolEvent, ProtocolFrame};
 use fwd_worker::{Links, Originator};
 use protocols::lacp::Hold;
+use protocols::underlay::Spread;
 use rtrb::Consumer;
 
 use super::lags::{Lags, Outgoing};
@@ -356,7 +359,10 @@ impl Thread {
     fn send_messages(&mut self) {
         for (to, payload) in self.leases.take_outgoing() {
             let now = self.clock.now();
-            self.underlay.machine.send_message(now, to, &payload);
+            // Heartbeats and claims state facts, so a second copy does no harm.
+            let may_repeat = Heartbeat::has_magic(&payload) || Claim::has_magic(&payload);
+            let spread = if may_repeat { Spread::AllPaths } else { Spread::OnePath };
+            self.underlay.machine.send_message(now, to, &payload, spread);
             self.act(now);
         }
     }

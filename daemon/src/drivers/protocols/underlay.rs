@@ -1,15 +1,15 @@
-//! Runs the underlay's state machine (ARP, ND, BFD, path MTU) and carries out its actions.
+//! Runs the underlay's state machine (ARP, ND, BFD, path liveness and MTU) and carries out its actions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use bridge_model::compile::UnderlayTable;
+use bridge_model::compile::{PathTable, UnderlayTable};
 use bridge_model::replicated::ClusterId;
 use bridge_model::types::{InterfaceId, Name, Revision, UnderlayId, VlanId};
 use fwd::LiveState;
-use fwd::underlay::{AtomicPeer, NextHop, NextHopKey};
+use fwd::underlay::{AtomicPeer, NextHop, NextHopKey, PathAddress};
 use fwd_worker::Links;
 use protocols::underlay::{Action, Machine};
 use wire::ethernet::ADDRESSES_LEN;
@@ -31,6 +31,8 @@ pub(super) struct Underlay {
     egress: Vec<Option<InterfaceId>>,
     /// The shared slots of the table's next hops. Holding them keeps them from being pruned between two images.
     next_hops: BTreeMap<(UnderlayId, IpAddr), (NextHopKey, Arc<NextHop>)>,
+    /// The addresses of the table's paths, held for the same reason.
+    paths: Vec<Arc<PathAddress>>,
     /// The shared slots of the table's peers.
     pub(super) peers: BTreeMap<Name, Arc<AtomicPeer>>,
     idle_hosts: Arc<BTreeSet<Name>>,
@@ -44,6 +46,7 @@ impl Underlay {
             machine: Machine::new(seed),
             egress: Vec::new(),
             next_hops: BTreeMap::new(),
+            paths: Vec::new(),
             peers: BTreeMap::new(),
             idle_hosts: Arc::default(),
             conflicts: Vec::new(),
@@ -56,7 +59,10 @@ impl Underlay {
         let slots = live.underlay();
         let before: BTreeSet<NextHopKey> =
             std::mem::take(&mut self.next_hops).into_values().map(|(key, _)| key).collect();
-        for path in table.peers.iter().flat_map(|peer| &peer.paths) {
+        let mut addresses = Vec::new();
+        let paths =
+            table.peers.iter().flat_map(|peer| peer.paths.iter().map(move |path| (peer, path)));
+        for (peer, path) in paths {
             let Some(link) = table.links.get(path.link.index()) else { continue };
             let key = (link.interface, link.vlan, path.next_hop);
             let shared_slot = slots.next_hop(key);
@@ -64,8 +70,10 @@ impl Underlay {
             if !before.contains(&key) {
                 shared_slot.set(None);
             }
+            addresses.push(shared_slot.path(peer));
             self.next_hops.insert((path.link, path.next_hop), (key, shared_slot));
         }
+        self.paths = addresses;
         let before = std::mem::take(&mut self.peers);
         for peer in &table.peers {
             let shared_slot = slots.peer(&peer.name);
@@ -158,6 +166,9 @@ impl Underlay {
                     let runs = trailer.map(|one| (ClusterId(one.cluster), Revision(one.revision)));
                     self.report(Report::PeerRevision { name, runs });
                 }
+                Action::Paths { name, used, avoided } => {
+                    self.update_paths(facts, name, &used, &avoided);
+                }
                 Action::PathMtu { name, mtu } => self.report(Report::PathMtu { name, mtu }),
                 Action::Message { from, payload } => keeper.receive_underlay(from, &payload),
                 Action::Conflict { link, address, mac } => {
@@ -179,6 +190,22 @@ impl Underlay {
             shared_slot.set_up(matches!(report, Report::PeerUp { .. }));
         }
         self.report(report);
+    }
+
+    /// Moves a peer's flows in the workers at once, and then reports the links that they avoid to the control thread.
+    fn update_paths(&self, facts: &Facts, name: Name, used: &[PathTable], avoided: &[PathTable]) {
+        // Restore paths first, so that the peer is never without one.
+        for (paths, avoid) in [(used, false), (avoided, true)] {
+            for path in paths {
+                if let Some((_, shared_slot)) = self.next_hops.get(&(path.link, path.next_hop)) {
+                    shared_slot.set_avoided(&name, avoid);
+                }
+            }
+        }
+        let unused = avoided.iter().filter(|path| used.iter().all(|other| other.link != path.link));
+        let ports = unused.filter_map(|path| facts.ports.get(path.link.index())?.as_ref());
+        let links = ports.map(|(_, port)| port.clone()).collect();
+        self.report(Report::AvoidedLinks { name, links });
     }
 
     fn report(&self, report: Report) {

@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
 use bridge_model::types::MacAddr;
-use protocols::underlay::{BfdView, Hops, PathMtuState, PathMtuView, PeerView};
+use protocols::underlay::{BfdView, Hops, PathMtuState, PathMtuView, PathState, PeerView};
 use wire::bfd::{Diagnostic, State};
 
 use super::*;
@@ -32,7 +32,8 @@ fn shared() -> Shared {
 fn neighbor(state: NeighborState, since: u64) -> NeighborView {
     let ip = "192.0.2.2".parse().unwrap();
     let mac = (state == NeighborState::Reachable).then_some(MacAddr::new([2, 0, 0, 0, 0, 2]));
-    NeighborView { link: UnderlayId(0), ip, state, mac, since: Duration::from_secs(since) }
+    let (since, is_silent) = (Duration::from_secs(since), state == NeighborState::Failed);
+    NeighborView { link: UnderlayId(0), ip, state, mac, since, is_silent }
 }
 
 fn show(shared: &Shared, neighbors: Vec<NeighborView>) {
@@ -105,7 +106,8 @@ fn tunnel_down_condition_includes_the_bfd_diagnostic() {
         peer_is_up: false,
     };
     let path_mtu = PathMtuView { mtu: 1500, link_mtu: 1500, state: PathMtuState::Unknown };
-    let peer = PeerView { name: "gw-b".parse().unwrap(), bfd: Some(session), path_mtu };
+    let peer =
+        PeerView { name: "gw-b".parse().unwrap(), bfd: Some(session), path_mtu, paths: Vec::new() };
     shared.protocols.publish(ProtocolView { peers: vec![peer], ..ProtocolView::default() });
 
     let conditions = found(&shared);
@@ -158,4 +160,61 @@ fn tunnel_without_a_route_is_reported() {
     let conditions = crate::status::conditions(&shared, Duration::ZERO);
     let words: Vec<_> = conditions.iter().map(|c| (c.reason.word(), c.object.as_str())).collect();
     assert!(words.contains(&("TUNNEL_NO_ROUTE", "tunnels/far")), "{words:?}");
+}
+
+/// Returns a host whose two paths to `far` have these states and MTUs.
+fn with_paths(paths: [(PathState, u16); 2]) -> Shared {
+    let routes = "    routes: [{to: 0.0.0.0/0, via: [192.0.2.253, 192.0.2.254]}]\n  - {name: gw-b,";
+    let shared = host(&SITE.replace("  - {name: gw-b,", routes), &["up0", "vm1", "vm2"]);
+    let path = |((state, mtu), last): ((PathState, u16), u8)| PathView {
+        link: UnderlayId(0),
+        next_hop: [192, 0, 2, last].into(),
+        state,
+        since: Duration::ZERO,
+        is_used: state == PathState::Up,
+        failures: 0,
+        mtu,
+    };
+    let mtu = paths[0].1.min(paths[1].1);
+    let peer = PeerView {
+        name: "far".parse().unwrap(),
+        bfd: None,
+        path_mtu: PathMtuView { mtu, link_mtu: 1500, state: PathMtuState::Confirmed },
+        paths: paths.into_iter().zip([253, 254]).map(path).collect(),
+    };
+    shared.protocols.publish(ProtocolView { peers: vec![peer], ..ProtocolView::default() });
+    shared
+}
+
+#[test]
+fn failed_path_is_reported_with_its_link_next_hop_and_peer() {
+    for state in [PathState::Lost, PathState::NextHopSilent] {
+        let shared = with_paths([(PathState::Up, 1500), (state, 1500)]);
+        assert_eq!(words(&shared), ["PATH_LOST underlay/%up0:40/192.0.2.254", TOO_SMALL]);
+        let message = &found(&shared)[0].message;
+        assert_eq!(message, "the path by 192.0.2.254 on %up0:40 does not reach far");
+    }
+    let recovering = with_paths([(PathState::Up, 1500), (PathState::HoldDown, 1500)]);
+    assert_eq!(words(&recovering), [TOO_SMALL]);
+}
+
+#[test]
+fn narrowest_path_is_reported_with_its_mtu() {
+    let shared = with_paths([(PathState::Up, 1480), (PathState::Up, 1420)]);
+
+    assert_eq!(words(&shared), [TOO_SMALL, "PATH_NARROW host"]);
+    let message = &found(&shared)[1].message;
+    assert!(
+        message.contains("to far by 192.0.2.254 on %up0:40 carries only 1420 of 1500"),
+        "{message}"
+    );
+}
+
+#[test]
+fn next_hop_that_misses_its_checks_is_reported_while_its_mac_is_still_known() {
+    let shared = shared();
+    show(&shared, vec![NeighborView { is_silent: true, ..neighbor(NeighborState::Reachable, 0) }]);
+
+    assert_eq!(words(&shared)[0], "NEIGHBOR_UNRESOLVED underlay/%up0:40/192.0.2.2");
+    assert!(found(&shared)[0].message.ends_with("without another path: 1"));
 }

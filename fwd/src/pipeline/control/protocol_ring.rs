@@ -15,10 +15,11 @@ use crate::events::{FrameOutcome, FrameReport, ProtocolEvent, ProtocolFrame};
 /// Maximum oversized frames reported per second. The protocol thread sends far fewer replies; this limit keeps the ring
 /// free for other traffic.
 const TOO_BIG_PER_SECOND: u64 = 1000;
-/// BFD packets per second and interface: enough for 500 peers at 50 ms.
-const BFD_PER_SECOND: u64 = 10_000;
-/// ARP/ND replies from next hops, per second and underlay interface. Each router or peer is solicited at most once a
-/// second.
+/// BFD packets per second and interface: enough for 1,000 peers at 100 ms, with jitter, whose copies on two paths
+/// arrive by one link.
+const BFD_PER_SECOND: u64 = 25_000;
+/// ARP/ND replies from next hops, per second and underlay interface. Each router or peer is solicited at most three
+/// times a second.
 const REPLIES_PER_SECOND: u64 = 1_000;
 /// All other ARP and ND packets per second and underlay interface, including every broadcast on the segment.
 const REQUESTS_PER_SECOND: u64 = 2_000;

@@ -127,8 +127,8 @@ fn classify_packet(
         // U6: IPv6 fragments.
         PROTOCOL_IPV6_FRAGMENT if is_v6 => Ok(Received::Fragment),
         // U7: ICMP.
-        PROTOCOL_ICMP if !is_v6 => Ok(control(PuntReason::UnderlayIcmp)),
-        PROTOCOL_ICMPV6 if is_v6 => Ok(control(PuntReason::UnderlayIcmp)),
+        PROTOCOL_ICMP if !is_v6 => Ok(receive_icmp(image, link, bytes.len())),
+        PROTOCOL_ICMPV6 if is_v6 => Ok(receive_icmp(image, link, bytes.len())),
         // U8: VXLAN and BFD.
         PROTOCOL_UDP => {
             let Some(datagram) = Datagram::parse(packet.payload) else {
@@ -158,6 +158,16 @@ fn classify_packet(
         return Ok(Received::Consumed(PuntReason::HostMessage));
     }
     received
+}
+
+/// U7: the kernel gets an ICMP packet of `len` bytes only if it fits the tap. Larger ones are path MTU probes and their
+/// replies, which the protocol thread handles alone.
+fn receive_icmp(image: &Image, link: &LinkImage, len: usize) -> Received {
+    let fits = |kernel: &usize| image.bridge_ports.get(*kernel).is_some_and(|tap| len <= tap.mtu());
+    match link.kernel.filter(fits) {
+        Some(kernel) => Received::Kernel(kernel, Some(PuntReason::UnderlayIcmp)),
+        None => Received::Consumed(PuntReason::UnderlayIcmp),
+    }
 }
 
 /// U7: whether the packet is a host-to-host control message.

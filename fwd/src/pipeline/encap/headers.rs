@@ -146,15 +146,15 @@ impl<'p> ResolvedPath<'p> {
         }
     }
 
-    /// A quick check that [`find`](Self::find) will succeed for any flow: the frame fits the MTU and the first path's
-    /// next hop is resolved.
+    /// A quick check that [`find`](Self::find) will succeed for any flow: the frame fits the MTU and the first path
+    /// can be used.
     #[inline]
     pub(super) fn is_surely_resolved(peer: &PeerImage, len: usize) -> bool {
         len <= usize::from(peer.max_frame)
             && peer.paths.first().is_some_and(|path| path.next_hop.address().is_some())
     }
 
-    /// Returns the next path after `first` whose next hop is resolved.
+    /// Returns the next path after `first` that can be used.
     #[cold]
     fn find_fallback(
         paths: &'p [PathImage],

@@ -233,7 +233,7 @@ fn address_conflict_is_reported_and_defended_at_most_every_ten_seconds() {
 fn kernel_owned_link_solicits_but_neither_replies_nor_announces() {
     for family in BOTH {
         let [mut a, b] = pair(family, None);
-        a.links[0].kernel = Some(InterfaceId(9));
+        (a.links[0].kernel, a.links[0].kernel_mtu) = (Some(InterfaceId(9)), 1500);
         let mut world = World::new();
         world.host(&a, &[0]);
         world.host(&b, &[0]);

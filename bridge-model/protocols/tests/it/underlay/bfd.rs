@@ -1,5 +1,6 @@
 //! BFD tests with two machines and a lossy link. The `bfd_packets` module tests one machine packet by packet.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bridge_model::compile::UnderlayTable;
@@ -428,7 +429,7 @@ fn bfd_session_comes_up_with_on_link_or_off_link_addresses_at_either_end() {
 }
 
 #[test]
-fn packets_leave_by_the_first_path_whose_next_hop_is_known() {
+fn packets_leave_by_the_paths_whose_next_hop_is_known() {
     let far = |me: u8, first: u8| {
         let text = |host: u8| format!("10.9.0.{host}");
         let other = 3 - me;
@@ -443,17 +444,18 @@ fn packets_leave_by_the_first_path_whose_next_hop_is_known() {
     world.host(&far(1, 99), &[0, 1]);
     world.host(&far(2, 1), &[0, 1]);
     world.until(2 * S, both_up);
-    let link_of = |world: &World, host: usize| {
-        let sent = world.hosts[host].sent.iter().rev();
-        sent.filter(|(_, _, frame)| control(frame).is_some()).map(|(_, link, _)| link.0).next()
+    let links_of = |world: &World, host: usize| -> BTreeSet<u16> {
+        let sent = world.hosts[host].sent.iter();
+        sent.filter(|(_, _, frame)| control(frame).is_some()).map(|(_, link, _)| link.0).collect()
     };
-    assert_eq!(link_of(&world, 0), Some(1));
-    assert_eq!(link_of(&world, 1), Some(0));
-    // When the first link goes down, the second takes over and the session stays up.
+    world.run(S);
+    assert_eq!(links_of(&world, 0), [1].into());
+    assert_eq!(links_of(&world, 1), [0, 1].into());
+    // When the first link goes down, the session stays up on the second.
     world.clear();
     world.configure_links(1, &far(2, 1), &[false, true]);
     world.run(S);
-    assert_eq!(link_of(&world, 1), Some(1));
+    assert_eq!(links_of(&world, 1), [1].into());
     assert_eq!(changes(&world, 0), []);
 }
 

@@ -75,7 +75,7 @@ fn invalid_or_misaddressed_pings_get_no_reply() {
         assert!(sent.is_empty());
     }
     let mut kernel = table.clone();
-    kernel.links[0].kernel = Some(InterfaceId(9));
+    (kernel.links[0].kernel, kernel.links[0].kernel_mtu) = (Some(InterfaceId(9)), 1500);
     world.configure(0, &kernel);
     let frame = request(far, us, ours, b"hello");
     let sent = world.answers(0, |world| world.inject(0, 0, &frame));
@@ -148,5 +148,21 @@ fn truncated_jumbo_ping_is_answered_in_full_if_the_cut_bytes_are_zero() {
         let frame = request(far, us, table.links[0].mac, &zeros);
         let sent = world.answers(0, |world| world.inject(0, 0, &frame[..600]));
         assert!(sent.is_empty());
+    }
+}
+
+#[test]
+fn ping_that_does_not_fit_the_kernels_tap_is_answered_here() {
+    for (family, headers) in [(4, 28), (6, 48)] {
+        let (mut world, mut table) = scene(family);
+        let link = &mut table.links[0];
+        (link.mtu, link.kernel, link.kernel_mtu) = (1600, Some(InterfaceId(9)), 1500);
+        world.configure(0, &table);
+        let (us, far) = (table.peers[0].local, table.peers[0].remote);
+        for (size, replies) in [(1500, 0), (1501, 1), (1600, 1)] {
+            let frame = request(far, us, table.links[0].mac, &vec![0; size - headers]);
+            let sent = world.answers(0, |world| world.inject(0, 0, &frame));
+            assert_eq!(answers(&sent).len(), replies, "{size}");
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use bridge_model::compile::{Encapsulation, UnderlayTable};
 use bridge_model::topology::Route;
-use protocols::underlay::Action;
+use protocols::underlay::{Action, Spread};
 use wire::host_message::MAX_LEN;
 
 use super::world::{MS, S, World, pair, routed};
@@ -24,7 +24,7 @@ fn without_peers(table: UnderlayTable) -> UnderlayTable {
 fn arrives(world: &mut World, tables: &[UnderlayTable; 2], len: usize) -> bool {
     let payload = vec![7; len];
     world.clear();
-    world.hosts[0].machine.send_message(world.now, tables[1].local[0], &payload);
+    world.hosts[0].machine.send_message(world.now, tables[1].local[0], &payload, Spread::OnePath);
     world.settle(0);
     world.run(10 * MS);
     world.events(1).contains(&Action::Message { from: tables[0].local[0], payload })
@@ -66,7 +66,12 @@ fn messages_to_absent_hosts_cause_bounded_arp_requests_and_their_entries_expire(
     let mut world = world_of(&tables);
     let requests = world.answers(0, |world| {
         for host in (10..200).chain(10..200) {
-            world.hosts[0].machine.send_message(world.now, [192, 0, 2, host].into(), &[]);
+            world.hosts[0].machine.send_message(
+                world.now,
+                [192, 0, 2, host].into(),
+                &[],
+                Spread::OnePath,
+            );
         }
         world.settle(0);
     });

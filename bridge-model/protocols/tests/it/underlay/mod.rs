@@ -6,6 +6,7 @@ mod bfd_packets;
 mod echo;
 mod membership;
 mod messages;
+mod multipath;
 mod neighbor;
 mod path_mtu;
 mod properties;

@@ -10,7 +10,7 @@ use wire::ethernet::Header;
 use wire::neighbor::{Arp, Discovery, multicast_mac, solicited_node};
 
 use super::world::{
-    MS, S, World, arp, discovery, gap, ip, link, mac, pair, peer, solicitation, table,
+    MS, S, World, arp, discovery, gap, ip, link, mac, pair, peer, solicitation, table, watched,
 };
 
 pub(crate) const BOTH: [u8; 2] = [4, 6];
@@ -41,11 +41,30 @@ fn unresolved(next_hop: IpAddr) -> Action {
     Action::Unresolved { link: UnderlayId(0), next_hop }
 }
 
+/// Adds host 1 with its peer as an idle host, whose cache entry is refreshed neither by BFD nor by a watch.
+fn add_unwatched(world: &mut World, table: &mut UnderlayTable, segments: &[usize]) {
+    table.peers[0] = watched(table.peers[0].clone(), 100, 3);
+    world.host(table, segments);
+    world.hosts[0].machine.set_idle([table.peers[0].name.clone()].into());
+    world.configure(0, table);
+}
+
+/// Hosts 1 and 2 on one segment, a second after their start. Host 1 does not watch host 2.
+fn unwatched_pair(family: u8) -> (World, UnderlayTable) {
+    let [mut a, b] = pair(family, None);
+    let mut world = World::new();
+    add_unwatched(&mut world, &mut a, &[0]);
+    world.host(&b, &[0]);
+    world.run(S);
+    world.clear();
+    (world, a)
+}
+
 /// Host 1 alone, with host 2's address as its next hop.
 pub(crate) fn alone(family: u8) -> (World, UnderlayTable, IpAddr) {
-    let [table, _] = pair(family, None);
+    let [mut table, _] = pair(family, None);
     let mut world = World::new();
-    world.host(&table, &[0, 0]);
+    add_unwatched(&mut world, &mut table, &[0, 0]);
     let next_hop = table.peers[0].remote;
     (world, table, next_hop)
 }
@@ -181,12 +200,7 @@ fn two_hosts_resolve_each_other_within_a_round_trip() {
 #[test]
 fn responsive_next_hop_stays_resolved_with_unicast_probes_only() {
     for family in BOTH {
-        let [a, b] = pair(family, None);
-        let mut world = World::new();
-        world.host(&a, &[0]);
-        world.host(&b, &[0]);
-        world.run(S);
-        world.clear();
+        let (mut world, _) = unwatched_pair(family);
         world.run(3600 * S);
         assert_eq!(world.events(0), []);
         let solicitations: Vec<_> =
@@ -202,12 +216,7 @@ fn responsive_next_hop_stays_resolved_with_unicast_probes_only() {
 #[test]
 fn silent_next_hop_fails_after_four_probes_and_is_resolved_on_return() {
     for family in BOTH {
-        let [a, b] = pair(family, None);
-        let mut world = World::new();
-        world.host(&a, &[0]);
-        world.host(&b, &[0]);
-        world.run(S);
-        world.clear();
+        let (mut world, a) = unwatched_pair(family);
         world.hosts[1].is_running = false;
         world.until(45 * S, |world| !world.events(0).is_empty());
         assert_eq!(world.events(0), [unresolved(a.peers[0].remote)]);
@@ -225,12 +234,7 @@ fn silent_next_hop_fails_after_four_probes_and_is_resolved_on_return() {
 
 #[test]
 fn next_hop_survives_three_lost_probes() {
-    let [a, b] = pair(4, None);
-    let mut world = World::new();
-    world.host(&a, &[0]);
-    world.host(&b, &[0]);
-    world.run(S);
-    world.clear();
+    let (mut world, _) = unwatched_pair(4);
     // Only every fourth solicitation arrives.
     let mut count = 0;
     world.passes = Box::new(move |delivery| {

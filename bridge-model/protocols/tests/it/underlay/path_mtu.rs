@@ -395,40 +395,71 @@ fn path_mtu_is_never_below_576_for_ipv4_or_1280_for_ipv6() {
 }
 
 #[test]
-fn path_mtu_to_an_external_vtep_is_shown_but_not_applied() {
-    for sends_too_big in [false, true] {
-        let (mut world, mut table) = narrow(4, 1500, 1400);
+fn path_mtu_to_an_external_vtep_is_applied() {
+    for (family, sends_too_big) in [(4, false), (4, true), (6, false), (6, true)] {
+        let (mut world, mut table) = narrow(family, 1500, 1400);
         world.routers[0].sends_too_big = sends_too_big;
         table.peers[0].is_host = false;
         world.configure(0, &table);
         world.run(60 * S);
         assert_eq!(state(&world), (1400, PathMtuState::Confirmed));
-        assert_eq!(mtus(&world), []);
-        // Changing the link's MTU or removing the peer reports nothing either.
-        table.links[0].mtu = 1600;
-        world.configure(0, &table);
-        world.run(60 * S);
-        assert_eq!(state(&world).0, 1400);
         table.peers = Vec::new().into();
         world.configure(0, &table);
-        assert_eq!(mtus(&world), []);
+        assert_eq!(reported(&world), [1400, 1500]);
+    }
+}
+
+fn reported(world: &World) -> Vec<u16> {
+    mtus(world).iter().map(|(_, mtu)| *mtu).collect()
+}
+
+#[test]
+fn mtu_to_a_peer_that_answers_no_pings_follows_the_routers_messages() {
+    for family in [4, 6] {
+        let (mut world, _) = narrow(family, 1500, 1400);
+        world.routers[0].sends_too_big = true;
+        world.passes = Box::new(|delivery| ping(delivery.frame).is_none());
+        world.run(700 * S);
+        assert_eq!(reported(&world), [1400]);
+        for mtu in [1450, 1500] {
+            world.routers[0].mtu = mtu;
+            world.run(630 * S);
+        }
+        assert_eq!(reported(&world), [1400, 1450, 1500]);
     }
 }
 
 #[test]
-fn host_that_becomes_an_external_vtep_has_its_path_mtu_cleared() {
-    let (mut world, mut table) = narrow(4, 1500, 1400);
+fn icmp_too_big_for_tunnel_traffic_counts_until_the_peer_answers_pings() {
+    let (mut world, table) = narrow(4, 1500, 1500);
+    world.passes = Box::new(|delivery| ping(delivery.frame).is_none());
+    world.run(5 * S);
+    for mtu in [0, 575, 1300, 1400] {
+        send_too_big(&mut world, &table, &traffic(&table, 4789, 1500), mtu);
+    }
+    world.run(60 * S);
+    assert_eq!(reported(&world), [1300]);
+    world.passes = Box::new(|_| true);
+    world.run(15 * S);
+    assert_eq!(reported(&world), [1300, 1500]);
+}
+
+#[test]
+fn mtu_found_by_a_search_outlasts_a_long_outage_of_the_peer() {
+    let (mut world, _) = narrow(4, 1500, 1400);
     world.until(30 * S, |world| !mtus(world).is_empty());
-    world.clear();
-    table.peers[0].is_host = false;
+    world.hosts[1].is_running = false;
+    world.run(1300 * S);
+    assert_eq!(reported(&world), [1400]);
+}
+
+#[test]
+fn pings_come_from_the_vtep_address_and_not_from_the_anycast_address() {
+    let (mut world, mut table) = narrow(4, 1500, 1400);
+    table.vteps = vec![table.peers[0].local];
+    table.peers[0].local = "10.9.9.9".parse().unwrap();
     world.configure(0, &table);
-    assert_eq!(mtus(&world), [(world.now, 1500)]);
-    world.run(60 * S);
-    assert_eq!(mtus(&world).len(), 1);
-    table.peers[0].is_host = true;
-    world.configure(0, &table);
-    world.run(60 * S);
-    assert_eq!(mtus(&world).last().map(|(_, mtu)| *mtu), Some(1400));
+    world.until(30 * S, |world| state(world) == (1400, PathMtuState::Confirmed));
 }
 
 #[test]

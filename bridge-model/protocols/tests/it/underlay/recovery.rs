@@ -5,7 +5,7 @@ use protocols::underlay::{Action, NeighborState};
 use wire::{ethernet, icmp};
 
 use super::neighbor::{BOTH, is_solicitation, times};
-use super::world::{MS, S, World, arp, gap, ip, link, mac, pair, peer, routed, table};
+use super::world::{MS, Router, S, World, arp, gap, ip, link, mac, pair, peer, routed, table};
 
 fn are_up(world: &World) -> bool {
     let is_up = |event: &Action| matches!(event, Action::PeerUp { .. });
@@ -99,4 +99,42 @@ fn packets_from_a_failed_next_hop_trigger_rate_limited_solicitations() {
         world.run(10 * MS);
     }
     assert_eq!(solicitations_for(&world, "10.0.1.0"), 2);
+}
+
+#[test]
+fn peer_without_bfd_is_silent_within_two_seconds_and_recovers_with_its_next_reply() {
+    for family in BOTH {
+        let mut world = World::new();
+        for table in pair(family, None) {
+            world.host(&table, &[0]);
+        }
+        world.run(3 * S);
+        world.hosts[1].is_running = false;
+        world.run(1490 * MS);
+        assert!(!world.neighbor(0).is_silent);
+        world.until(520 * MS, |world| world.neighbor(0).is_silent);
+        world.hosts[1].is_running = true;
+        world.until(510 * MS, |world| !world.neighbor(0).is_silent);
+    }
+}
+
+#[test]
+fn peers_on_a_link_share_forty_checks_a_second_and_a_crowded_link_gets_none() {
+    for (count, checks) in [(1, 20), (20, 400), (200, 400), (201, 0)] {
+        let table = with_many_peers(count);
+        let mut world = World::new();
+        world.host(&table, &[0]);
+        let near = table.peers.iter().filter(|peer| peer.paths[0].next_hop == peer.remote);
+        world.routers.push(Router {
+            addresses: near.map(|peer| (0, peer.remote)).collect(),
+            end_hosts: [].into(),
+            mtu: 1500,
+            sends_too_big: false,
+        });
+        world.run(500 * MS);
+        world.clear();
+        world.run(10 * S);
+        let sent = times(&world, is_solicitation).len() - solicitations_for(&world, "10.0.0.254");
+        assert_eq!(sent, checks, "{count}");
+    }
 }

@@ -49,6 +49,7 @@ pub(crate) fn link(number: u16, addresses: &[&str]) -> UnderlayLinkTable {
         mtu: 1500,
         addresses: addresses.iter().map(|text| text.parse().unwrap()).collect(),
         kernel: None,
+        kernel_mtu: 0,
     }
 }
 

@@ -31,6 +31,7 @@ fn link(vlan: Option<u16>) -> UnderlayLinkTable {
         mtu: 9600,
         addresses: Vec::new(),
         kernel: None,
+        kernel_mtu: 0,
     }
 }
 
