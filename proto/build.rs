@@ -6,7 +6,7 @@ use std::{env, fs};
 
 use prost::Message;
 
-const FILES: [&str; 21] = [
+const FILES: [&str; 22] = [
     "v1/capture",
     "v1/cluster",
     "v1/config",
@@ -23,6 +23,7 @@ const FILES: [&str; 21] = [
     "v1/resources",
     "v1/state",
     "v1/suppression",
+    "v1/tokens",
     "v1/trace",
     "v1/underlay",
     "cluster/v1/log",

@@ -33,9 +33,13 @@ use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 pub(crate) use self::bundle::SupportBundle;
 pub(crate) use self::capture::Capture;
-pub(crate) use self::changes::{Apply, Confirm, Delete, Diff, History, RequestId, Rollback};
+pub(crate) use self::changes::{
+    Apply, Confirm, Delete, Diff, History, Ownership, RequestId, Rollback,
+};
 pub(crate) use self::clear::Clear;
-pub(crate) use self::cluster::{Cluster, ClusterCertificate, ClusterJoin, ClusterToken};
+pub(crate) use self::cluster::{
+    Cluster, ClusterCertificate, ClusterJoin, ClusterToken, CredentialScope,
+};
 pub(crate) use self::counters::{Drops, Ports, Tunnels};
 pub(crate) use self::create::{Create, Edit};
 pub(crate) use self::events::{Events, Severity};

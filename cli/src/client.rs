@@ -23,6 +23,7 @@ use proto::v1::gateway_readiness_client::GatewayReadinessClient;
 use proto::v1::gateway_recovery_client::GatewayRecoveryClient;
 use proto::v1::gateway_state_client::GatewayStateClient;
 use proto::v1::gateway_suppression_client::GatewaySuppressionClient;
+use proto::v1::gateway_tokens_client::GatewayTokensClient;
 use proto::v1::gateway_trace_client::GatewayTraceClient;
 use proto::v1::{ErrorReason, GetClusterRequest, MemberRole};
 use time::OffsetDateTime;
@@ -196,6 +197,10 @@ impl Client {
     /// Client of the service for certificates and CAs.
     pub(crate) fn credentials(&self) -> GatewayCredentialsClient<Connection> {
         GatewayCredentialsClient::new(self.channel.clone())
+    }
+
+    pub(crate) fn tokens(&self) -> GatewayTokensClient<Connection> {
+        GatewayTokensClient::new(self.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
     /// Client of the service that adds and removes interfaces.

@@ -312,6 +312,12 @@ impl Failure {
         text.lines().next().unwrap_or_default().to_owned()
     }
 
+    /// A value from the metadata of the daemon's error.
+    pub(crate) fn metadata(&self, key: &str) -> Option<String> {
+        let Self::Api { status, .. } = self else { return None };
+        ApiFailure::from_status(status)?.metadata.remove(key)
+    }
+
     /// The API's own reason, if the daemon gave one.
     pub(crate) fn reason(&self) -> Option<ErrorReason> {
         match self {

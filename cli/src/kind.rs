@@ -2,7 +2,7 @@
 
 use bridge_model::nearest::nearest;
 pub(crate) use bridge_model::topology::Kind;
-use proto::v1::ResourceKind;
+pub(crate) use proto::resource::resource_kind;
 
 /// Returns the abbreviation of a kind.
 const fn short(kind: Kind) -> &'static str {
@@ -18,23 +18,6 @@ const fn short(kind: Kind) -> &'static str {
         Kind::TunnelZone => "tz",
         Kind::Tunnel => "tn",
         Kind::Failover => "fo",
-    }
-}
-
-/// Converts a kind to the API's enum.
-pub(crate) const fn resource_kind(kind: Kind) -> ResourceKind {
-    match kind {
-        Kind::Host => ResourceKind::Host,
-        Kind::Bridge => ResourceKind::Bridge,
-        Kind::GatewayBridge => ResourceKind::GatewayBridge,
-        Kind::Trunk => ResourceKind::Trunk,
-        Kind::VlanLink => ResourceKind::VlanLink,
-        Kind::AccessPort => ResourceKind::AccessPort,
-        Kind::Lag => ResourceKind::Lag,
-        Kind::StaticMac => ResourceKind::StaticMac,
-        Kind::TunnelZone => ResourceKind::TunnelZone,
-        Kind::Tunnel => ResourceKind::Tunnel,
-        Kind::Failover => ResourceKind::Failover,
     }
 }
 

@@ -13,7 +13,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use bridge_model::replicated::{MAX_ADDRESSES, MemberRole, WallTime};
+use bridge_model::replicated::{MAX_ADDRESSES, MemberRole, Replicated, WallTime};
 use bridge_model::text::escape_lines;
 use bridge_model::topology::{Topology, VlanSet};
 use bridge_model::types::{Name, Revision};
@@ -209,7 +209,7 @@ impl LocalHost for Witness {
         matches!(tokio::time::timeout(limit, reached).await, Ok(Ok(_)))
     }
 
-    async fn site_file(&self, _current: Arc<Topology>) -> Result<(Topology, String), Failure> {
+    async fn site_file(&self, _current: Arc<Replicated>) -> Result<(Topology, String), Failure> {
         Err(Failure::new(
             ErrorReason::SiteFileMissing,
             "a witness has no site file: ask a gateway to reload its own",

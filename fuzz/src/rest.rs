@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bridge_model::replicated::{MemberRole, WallTime};
+use bridge_model::replicated::{MemberRole, Replicated, WallTime};
 use bridge_model::site;
 use bridge_model::topology::Topology;
 use bridge_model::types::{Name, Revision};
@@ -163,7 +163,7 @@ impl LocalHost for RefusingHost {
         true
     }
 
-    async fn site_file(&self, _current: Arc<Topology>) -> Result<(Topology, String), Failure> {
+    async fn site_file(&self, _current: Arc<Replicated>) -> Result<(Topology, String), Failure> {
         Err(Failure::new(ErrorReason::SiteFileMissing, REFUSAL))
     }
 

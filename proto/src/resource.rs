@@ -52,6 +52,24 @@ pub fn kind(path: &str, raw: i32) -> Result<Kind, BadField> {
     }
 }
 
+/// Converts an object kind to the API's enum.
+pub const fn resource_kind(kind: Kind) -> v1::ResourceKind {
+    use v1::ResourceKind as R;
+    match kind {
+        Kind::Host => R::Host,
+        Kind::Bridge => R::Bridge,
+        Kind::GatewayBridge => R::GatewayBridge,
+        Kind::Lag => R::Lag,
+        Kind::Trunk => R::Trunk,
+        Kind::VlanLink => R::VlanLink,
+        Kind::AccessPort => R::AccessPort,
+        Kind::StaticMac => R::StaticMac,
+        Kind::TunnelZone => R::TunnelZone,
+        Kind::Tunnel => R::Tunnel,
+        Kind::Failover => R::Failover,
+    }
+}
+
 /// Parses a resource name such as `vlanLinks/gw/10`, without checking that the object exists. The MAC in the name of a
 /// static entry may use any notation.
 pub fn object(path: &str, text: &str) -> Result<ObjectRef, BadField> {
@@ -109,9 +127,10 @@ impl From<&Object> for v1::Resource {
     fn from(object: &Object) -> Self {
         let spec = match object {
             Object::Annotated(annotated) => {
-                let Metadata { description, labels } =
+                let Metadata { description, labels, owner } =
                     object.metadata().cloned().unwrap_or_default();
-                return Self { description, labels, ..annotated.object().into() };
+                let owner = text(owner.as_ref());
+                return Self { description, labels, owner, ..annotated.object().into() };
             }
             Object::Host(x) => Spec::Host(x.into()),
             Object::Bridge(x) => Spec::Bridge(x.into()),

@@ -1,4 +1,4 @@
-//! An object together with its description and labels.
+//! An object together with its description, labels and owner.
 
 use super::Object;
 use crate::topology::Metadata;
@@ -29,7 +29,7 @@ impl Object {
         Self::Annotated(Box::new(Annotated { object, metadata }))
     }
 
-    /// The object's description and labels, if it has any.
+    /// The object's description, labels and owner, if it has any.
     pub fn metadata(&self) -> Option<&Metadata> {
         match self {
             Self::Annotated(annotated) => Some(&annotated.metadata),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::{
     BadToken, ClusterId, LogVersion, Member, NodeId, Object, PendingConfirm, Record,
-    RotationRefusal, RotationStep, Token, TokenDigest, WallTime,
+    RotationRefusal, RotationStep, Scope, Token, TokenDigest, WallTime,
 };
 use crate::assignment::Assignment;
 use crate::topology::{ObjectRef, Topology, TopologyError};
@@ -22,6 +22,22 @@ pub struct Author {
     pub name: String,
     /// The member that received the request, and the remote address if there was one.
     pub origin: String,
+    /// The owner that the author acts as, and the limits of the author's credential.
+    pub scope: Scope,
+    /// Whether the author may change other owners' objects.
+    pub force: bool,
+}
+
+impl Author {
+    /// An author without an owner, limits or force.
+    pub fn new(name: impl Into<String>, origin: impl Into<String>) -> Self {
+        Self { name: name.into(), origin: origin.into(), ..Self::default() }
+    }
+
+    /// The owner that the author acts as.
+    pub const fn owner(&self) -> Option<&Name> {
+        self.scope.owner.as_ref()
+    }
 }
 
 /// An idempotency key, which makes a retried request harmless.
@@ -58,7 +74,7 @@ pub enum Action {
         /// Revert only if the confirmation timeout has expired. Set by the leader's timer.
         expired: bool,
     },
-    /// Restore the site to an earlier revision.
+    /// Restore the author's objects, or with force all objects, to an earlier revision.
     Rollback {
         to: Revision,
         /// Refuse unless the site is at this revision.
@@ -135,7 +151,7 @@ pub struct Change {
 /// The preconditions of a change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Preconditions {
-    /// The site must be at this revision.
+    /// The site must be at this revision, apart from changes to objects that the author may not touch.
     pub revision: Option<Revision>,
     /// These objects must still have these etags.
     pub etags: Vec<(ObjectRef, Etag)>,
@@ -164,7 +180,7 @@ pub enum Edit {
         /// Do not fail if the object does not exist.
         allow_missing: bool,
     },
-    /// Replaces the whole site.
+    /// Puts all these objects, and removes the author's other objects.
     Replace(Box<Topology>),
 }
 
@@ -219,6 +235,14 @@ pub enum Refusal {
     /// The object does not exist.
     #[error("{0} does not exist")]
     Missing(ObjectRef),
+    /// The object belongs to another owner.
+    #[error(
+        "{object} belongs to the owner {owner}: leave it alone, act as that owner (--owner {owner}), or use --force"
+    )]
+    OtherOwner { object: ObjectRef, owner: Name },
+    /// The limits of the credential exclude the object.
+    #[error("{object} is outside the scope of this credential ({scope}): use another credential")]
+    OutOfScope { object: ObjectRef, scope: Box<Scope> },
     /// The request id was used for something else.
     #[error("the request id {0:?} was used for another request: use a new id for each")]
     RequestIdReused(String),
@@ -228,6 +252,11 @@ pub enum Refusal {
     /// A commit-confirmed change is pending.
     #[error("revision {} is awaiting confirmation: confirm it (sluice confirm) or roll it back (sluice rollback) first", .0.revision)]
     TrialPending(PendingConfirm),
+    /// The pending change is another owner's.
+    #[error(
+        "revision {0} is the change of another owner: leave it to that owner, or roll it back with --force"
+    )]
+    TrialOfOtherOwner(Revision),
     /// The revision is not pending confirmation.
     #[error(
         "revision {0} is not awaiting confirmation: it was confirmed, rolled back, or not a commit-confirmed change"

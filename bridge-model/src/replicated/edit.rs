@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::{Edit, Etag, Object, ObjectChange, Preconditions, Presence, Refusal, Replicated};
+use super::{
+    Author, Edit, Etag, Object, ObjectChange, Preconditions, Presence, Refusal, Replicated,
+};
 use crate::topology::{ObjectRef, Topology};
 
 /// An object before and after a change.
@@ -11,6 +13,7 @@ type BeforeAfter = (Option<Object>, Option<Object>);
 /// A site with uncommitted edits applied.
 struct Staged<'a> {
     site: &'a Topology,
+    author: &'a Author,
     changed: BTreeMap<ObjectRef, BeforeAfter>,
 }
 
@@ -38,7 +41,11 @@ impl Staged<'_> {
                 match presence {
                     Presence::Absent if self.has(&name) => return Err(Refusal::Exists(name)),
                     Presence::Present if !self.has(&name) => return Err(Refusal::Missing(name)),
-                    _ => self.set(name, object.stored()),
+                    _ => {
+                        let stored =
+                            object.stored().map(|it| self.author.assign_owner(self.site, it));
+                        self.set(name, stored);
+                    }
                 }
             }
             Edit::Remove { object, allow_missing } => {
@@ -50,7 +57,7 @@ impl Staged<'_> {
             }
             Edit::Replace(newer) => {
                 // A replacement also discards the earlier edits.
-                let changes = self.site.changes_to(newer).into_iter();
+                let changes = self.author.replace(self.site, newer).into_iter();
                 let sides = changes.map(|change| (change.object, (change.before, change.after)));
                 self.changed = sides.collect();
             }
@@ -60,8 +67,12 @@ impl Staged<'_> {
 }
 
 /// The object changes that result from applying `edits` in order.
-pub(super) fn changes(site: &Topology, edits: &[Edit]) -> Result<Vec<ObjectChange>, Refusal> {
-    let mut staged = Staged { site, changed: BTreeMap::new() };
+pub(super) fn changes(
+    site: &Topology,
+    edits: &[Edit],
+    author: &Author,
+) -> Result<Vec<ObjectChange>, Refusal> {
+    let mut staged = Staged { site, author, changed: BTreeMap::new() };
     edits.iter().try_for_each(|edit| staged.edit(edit))?;
     Ok(differing(staged.changed))
 }
@@ -76,11 +87,8 @@ pub(super) fn differing(
 
 impl Preconditions {
     /// Checks the preconditions against the state before the change.
-    pub(super) fn check(&self, state: &Replicated) -> Result<(), Refusal> {
-        let actual = state.revision;
-        if let Some(expected) = self.revision.filter(|expected| *expected != actual) {
-            return Err(Refusal::RevisionMismatch { expected, actual });
-        }
+    pub(super) fn check(&self, state: &Replicated, author: &Author) -> Result<(), Refusal> {
+        state.check_revision(self.revision, author)?;
         for (object, etag) in &self.etags {
             let stamp = state.stamps.get(object);
             let actual = stamp.ok_or_else(|| Refusal::Missing(object.clone()))?.changed;

@@ -48,6 +48,11 @@ pub struct Record {
 }
 
 impl Record {
+    /// Whether the record changes this object.
+    pub fn touches(&self, object: &ObjectRef) -> bool {
+        self.objects.binary_search_by(|change| change.object.cmp(object)).is_ok()
+    }
+
     /// The changes in the form shown to users.
     pub fn differences(&self) -> Vec<Difference> {
         let (mut old, mut new) = (Topology::default(), Topology::default());
@@ -136,6 +141,13 @@ impl History {
             .collect()
     }
 
+    /// Whether the record of `revision` would still be kept after one more record with this many object changes.
+    pub(super) fn has_room_after(&self, revision: Revision, changes: usize) -> bool {
+        let index = self.records.partition_point(|record| record.revision < revision);
+        let kept: usize = self.records.iter_from(index).map(|record| record.objects.len()).sum();
+        self.records.len() - index < MAX_RECORDS && kept + changes <= MAX_CHANGES
+    }
+
     /// Appends a record, and discards the oldest ones while over the limits.
     pub(super) fn push(&mut self, record: Arc<Record>) {
         self.changes += record.objects.len();
@@ -187,6 +199,8 @@ mod tests {
         // The newest record may be pending confirmation, and is needed to roll it back.
         assert_eq!(push(60, 200_001), (50, 1));
         assert_eq!(push(70, 1), (60, 1));
+        assert!(history.has_room_after(Revision(70), MAX_CHANGES - 1));
+        assert!(!history.has_room_after(Revision(70), MAX_CHANGES));
         let again = History::new(history.records().cloned(), history.oldest());
         assert_eq!(again, history);
     }

@@ -46,7 +46,7 @@ fn is_known_valid(site: &Topology, change: &ObjectChange) -> bool {
         |link: &VlanLink| site.statics_of(&link.bridge).all(|entry| entry.vid.is_none());
     let port_may_go = |port: &AccessPort| index.statics_of_port(&port.name).next().is_none();
     match (change.before.as_ref().map(Object::bare), change.after.as_ref().map(Object::bare)) {
-        // Only its description or labels changed.
+        // Only its metadata changed.
         (before, after) if before == after => true,
         (None, Some(Object::Bridge(after))) => bridge(index, None, after),
         (Some(Object::Bridge(before)), Some(Object::Bridge(after))) => {

@@ -19,8 +19,11 @@ mod history;
 mod limits;
 mod members;
 mod object;
+mod owners;
+mod pending;
 mod requests;
 mod rotation;
+mod scope;
 mod site;
 mod tokens;
 mod version;
@@ -44,6 +47,7 @@ pub use rotation::{
     CaId, CaState, Replacement, Rotation, RotationPhase, RotationProgress, RotationRefusal,
     RotationStep,
 };
+pub use scope::Scope;
 pub use tokens::{ApiRole, BadToken, Purpose, Token, TokenDigest, Tokens};
 pub use version::LogVersion;
 pub use waiting::Waiting;
@@ -119,10 +123,11 @@ impl Replicated {
     /// Applies a command. `index` is its log index, which must be higher than all previous ones.
     ///
     /// A retried request gets its original response, even if that was a refusal. While a commit-confirmed change is
-    /// pending, the site changes only by [`Action::Revert`] and [`Action::Rollback`], which end the pending state.
+    /// pending, its owner changes the site only by [`Action::Revert`] and [`Action::Rollback`], which end the pending
+    /// state. Other owners may still change their own objects.
     pub fn apply(&mut self, index: u64, command: &Command) -> Answer {
         self.clock = self.clock.max(command.at);
-        self.log_version = self.log_version.max(command.action.log_version());
+        self.log_version = self.log_version.max(command.log_version());
         self.decide(index, command).unwrap_or_else(Answer::Refused)
     }
 
@@ -132,7 +137,7 @@ impl Replicated {
             | Action::Revert { .. }
             | Action::Rollback { .. }
             | Action::Restore(_) => return self.change_once(index, command),
-            Action::Confirm(revision) => self.confirm(*revision)?,
+            Action::Confirm(revision) => self.confirm(*revision, &command.author)?,
             Action::Found { cluster, member } => self.found(*cluster, member)?,
             Action::Admit { member, token, .. } => return self.admit(index, member, *token),
             Action::Amend(member) => self.members.amend(member)?,

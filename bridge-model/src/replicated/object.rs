@@ -21,7 +21,7 @@ pub enum Object {
     TunnelZone(TunnelZone),
     Tunnel(Tunnel),
     Failover(Failover),
-    /// Any other variant, wrapped with a description or labels. Match on [`Object::bare`] to ignore the wrapper.
+    /// Any other variant, wrapped with its metadata. Match on [`Object::bare`] to ignore the wrapper.
     Annotated(Box<Annotated>),
 }
 
@@ -52,8 +52,7 @@ impl Object {
         fields.map(|field| (field.key, field.value)).collect()
     }
 
-    /// The form in which a site stores this object: `None` for default fail-over timers without a description or
-    /// labels.
+    /// The form in which a site stores this object: `None` for default fail-over timers without metadata.
     pub(super) fn stored(&self) -> Option<Self> {
         match self {
             Self::Failover(timers) => timers.unless_default().map(Self::Failover),
@@ -106,7 +105,7 @@ impl Topology {
         self.bare_object(object).map(|found| self.annotate(found))
     }
 
-    /// Attaches to `object` the description and labels that this site holds for it.
+    /// Attaches to `object` the metadata that this site holds for it.
     pub fn annotate(&self, object: Object) -> Object {
         // Most sites have no metadata, so skip building the object's reference.
         if self.metadata.is_empty() {

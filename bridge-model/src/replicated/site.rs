@@ -4,48 +4,60 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{
-    Action, Answer, AnsweredRequest, Cause, Change, Changed, Command, ObjectChange, Outcome,
-    PendingConfirm, Record, Refusal, Replicated, Stamp, WallTime, edit, limits,
+    Action, Answer, AnsweredRequest, Author, Cause, Change, Changed, Command, ObjectChange,
+    Outcome, PendingConfirm, Record, Refusal, Replicated, RequestId, Scope, Stamp, WallTime, edit,
+    limits,
 };
 use crate::topology::{ObjectRef, Topology};
 use crate::types::Revision;
 
-/// A change that is ready to commit. It may be empty.
+/// A change that is ready to be checked and committed. It may be empty.
 struct Plan {
     cause: Cause,
     objects: Vec<ObjectChange>,
     confirm_timeout: Option<Duration>,
-    /// Whether the resulting site must be validated.
-    is_checked: bool,
+    /// Whether another owner's change is pending, and stays so.
+    is_beside_pending: bool,
 }
 
 impl Plan {
     fn new(cause: Cause, objects: Vec<ObjectChange>) -> Self {
-        Self { cause, objects, confirm_timeout: None, is_checked: true }
+        Self { cause, objects, confirm_timeout: None, is_beside_pending: false }
     }
 }
 
+/// The key under which a request is remembered. Each owner has its own request IDs.
+fn request_key(request: &RequestId, author: &Author) -> String {
+    author.owner().map_or_else(|| request.id.clone(), |owner| format!("{owner}/{}", request.id))
+}
+
 impl Replicated {
-    /// Dry-runs `change`. Returns the resulting site and its history record, which carries the current revision. Used
-    /// for `validate_only`, and to compile before proposing.
+    /// Dry-runs an action that changes the site. Returns the resulting site and its history record, which carries the
+    /// current revision. Used for `validate_only`, and to compile before proposing.
     ///
     /// # Errors
-    /// Returns the refusal that the change would get.
-    pub fn preview(&self, change: &Change) -> Result<(Arc<Topology>, Record), Refusal> {
-        let plan = self.plan_change(change)?;
-        let mut topology = Arc::clone(&self.topology);
-        if !plan.objects.is_empty() {
-            apply_plan(&mut topology, &plan)?;
-        }
+    /// Returns the refusal that the action would get.
+    pub fn preview(
+        &self,
+        action: &Action,
+        author: &Author,
+    ) -> Result<(Arc<Topology>, Record), Refusal> {
+        let plan = self.plan(action, author)?;
+        let topology = self.site_after(&plan, author)?;
         let record = Record {
             revision: self.revision,
             at: self.clock,
-            author: super::Author::default(),
+            author: Author::default(),
             request: None,
             cause: plan.cause,
             objects: plan.objects,
         };
         Ok((topology, record))
+    }
+
+    /// The earlier request of this author's owner that had the same ID, if it is remembered.
+    pub fn answered(&self, request: &RequestId, author: &Author) -> Option<&AnsweredRequest> {
+        self.requests.find(&request_key(request, author), self.clock)
     }
 
     /// The site as it was at a revision.
@@ -64,10 +76,12 @@ impl Replicated {
         if let Some(answer) = self.previous_answer(command)? {
             return Ok(answer);
         }
-        let answer = self.change(index, command);
-        if let Some(request) = command.request.clone() {
+        let plan = self.plan(&command.action, &command.author);
+        let answer = plan.and_then(|plan| self.commit(index, command, plan));
+        if let Some(request) = &command.request {
+            let id = request_key(request, &command.author);
             self.requests.remember(AnsweredRequest {
-                request,
+                request: RequestId { id, digest: request.digest },
                 at: self.clock,
                 revision: self.revision,
                 outcome: match &answer {
@@ -80,25 +94,24 @@ impl Replicated {
         answer
     }
 
-    fn change(&mut self, index: u64, command: &Command) -> Result<Answer, Refusal> {
-        let plan = match &command.action {
-            Action::Change(change) => self.plan_change(change)?,
-            Action::Revert { revision, expired } => self.plan_revert(*revision, *expired)?,
-            Action::Rollback { to, expected } => self.plan_rollback(*to, *expected)?,
+    fn plan(&self, action: &Action, author: &Author) -> Result<Plan, Refusal> {
+        match action {
+            Action::Change(change) => self.plan_change(change, author),
+            Action::Revert { revision, expired } => self.plan_revert(*revision, *expired, author),
+            Action::Rollback { to, expected } => self.plan_rollback(*to, *expected, author),
             Action::Restore(site) => {
                 self.check_no_pending_confirm()?;
-                Plan::new(Cause::Restored, self.topology.changes_to(site))
+                Ok(Plan::new(Cause::Restored, self.topology.changes_to(site)))
             }
             // Other actions do not change the site.
-            _ => return Ok(Answer::Unchanged(self.revision)),
-        };
-        self.commit(index, command, plan)
+            _ => Ok(Plan::new(Cause::Change, Vec::new())),
+        }
     }
 
     /// The earlier response, if the command is a retry.
     fn previous_answer(&self, command: &Command) -> Result<Option<Answer>, Refusal> {
         let Some(request) = &command.request else { return Ok(None) };
-        let Some(remembered) = self.requests.find(&request.id, self.clock) else { return Ok(None) };
+        let Some(remembered) = self.answered(request, &command.author) else { return Ok(None) };
         if remembered.request.digest != request.digest {
             return Err(Refusal::RequestIdReused(request.id.clone()));
         }
@@ -115,37 +128,53 @@ impl Replicated {
         })))
     }
 
-    fn check_no_pending_confirm(&self) -> Result<(), Refusal> {
-        self.pending_confirm.map_or(Ok(()), |pending| Err(Refusal::TrialPending(pending)))
+    fn plan_change(&self, change: &Change, author: &Author) -> Result<Plan, Refusal> {
+        let Change { edits, preconditions, confirm_timeout } = change;
+        let is_beside_pending = confirm_timeout.is_none() && self.is_other_owner_pending(author);
+        if !is_beside_pending {
+            self.check_no_pending_confirm()?;
+        }
+        preconditions.check(self, author)?;
+        let objects = edit::changes(&self.topology, edits, author)?;
+        let confirm_timeout = *confirm_timeout;
+        Ok(Plan { cause: Cause::Change, objects, confirm_timeout, is_beside_pending })
     }
 
-    fn plan_change(&self, change: &Change) -> Result<Plan, Refusal> {
-        self.check_no_pending_confirm()?;
-        change.preconditions.check(self)?;
-        let objects = edit::changes(&self.topology, &change.edits)?;
-        Ok(Plan { confirm_timeout: change.confirm_timeout, ..Plan::new(Cause::Change, objects) })
-    }
-
-    fn plan_revert(&self, revision: Revision, expired: bool) -> Result<Plan, Refusal> {
+    fn plan_revert(
+        &self,
+        revision: Revision,
+        expired: bool,
+        author: &Author,
+    ) -> Result<Plan, Refusal> {
         let pending = self.pending_confirm.filter(|pending| pending.revision == revision);
         let pending = pending.ok_or(Refusal::NothingOnTrial(revision))?;
         if expired && self.clock < pending.deadline {
             return Err(Refusal::TrialNotOver(pending));
         }
+        if !expired && !author.force && self.is_other_owner_pending(author) {
+            return Err(Refusal::TrialOfOtherOwner(revision));
+        }
         let cause = if expired { Cause::Expired(revision) } else { Cause::Reverted(revision) };
-        // The pending change is always the newest record.
-        let objects = self.changes_since(Revision(revision.0.saturating_sub(1)));
-        // Skip validation: the earlier site was valid, and stricter checks in a newer release must not prevent the
-        // rollback.
-        Ok(Plan { is_checked: false, ..Plan::new(cause, objects) })
+        Ok(Plan::new(cause, self.undo_pending()))
     }
 
-    fn plan_rollback(&self, to: Revision, expected: Option<Revision>) -> Result<Plan, Refusal> {
-        let actual = self.revision;
-        if let Some(expected) = expected.filter(|expected| *expected != actual) {
-            return Err(Refusal::RevisionMismatch { expected, actual });
-        }
-        Ok(Plan::new(Cause::Rollback(to), self.changes_back_to(to)?))
+    fn plan_rollback(
+        &self,
+        to: Revision,
+        expected: Option<Revision>,
+        author: &Author,
+    ) -> Result<Plan, Refusal> {
+        self.check_revision(expected, author)?;
+        let mut objects = self.changes_back_to(to)?;
+        let is_beside_pending = self.is_other_owner_pending(author);
+        // A rollback ends the author's own pending change, so it must not leave a part of that in force.
+        let ending = self.pending_record().filter(|_| !is_beside_pending);
+        objects.retain(|change| {
+            author.force
+                || change.is_of(author.owner())
+                || ending.is_some_and(|record| record.touches(&change.object))
+        });
+        Ok(Plan { is_beside_pending, ..Plan::new(Cause::Rollback(to), objects) })
     }
 
     fn changes_back_to(&self, revision: Revision) -> Result<Vec<ObjectChange>, Refusal> {
@@ -165,17 +194,48 @@ impl Replicated {
         }))
     }
 
+    /// The site after a plan, if the author may carry the plan out and the result is valid.
+    fn site_after(&self, plan: &Plan, author: &Author) -> Result<Arc<Topology>, Refusal> {
+        let (before, changes) = (&self.topology, plan.objects.as_slice());
+        if changes.is_empty() {
+            return Ok(Arc::clone(before));
+        }
+        // Build the index before cloning, so later changes of this site can reuse it.
+        before.index();
+        let mut site = Topology::clone(before);
+        site.apply_changes(changes);
+        author.scope.check(before, &site, changes)?;
+        match plan.cause {
+            Cause::Change | Cause::Rollback(_) => author.check_owners(before, changes)?,
+            // A snapshot brings back every owner's objects.
+            Cause::Restored => author.check_previous_owners(changes)?,
+            // Skip validation: the earlier site was valid, and stricter checks in a newer release must not prevent the
+            // rollback.
+            Cause::Expired(_) | Cause::Reverted(_) => return Ok(Arc::new(site)),
+        }
+        limits::check_after(&site, changes).map_err(|errors| {
+            Refusal::Limits(errors.into_iter().map(|error| error.relative_to(before)).collect())
+        })?;
+        if plan.is_beside_pending {
+            self.check_beside_pending(&site, changes, author)?;
+        }
+        Ok(Arc::new(site))
+    }
+
     fn commit(&mut self, index: u64, command: &Command, plan: Plan) -> Result<Answer, Refusal> {
         if plan.objects.is_empty() {
             return Ok(Answer::Unchanged(self.revision));
         }
-        apply_plan(&mut self.topology, &plan)?;
+        let author = &command.author;
+        self.topology = self.site_after(&plan, author)?;
         let revision = Revision(index);
         self.stamp(&plan.objects, revision);
+        // Record the owner, but not the limits, which would be repeated in every record.
+        let scope = Scope { owner: author.owner().cloned(), ..Scope::default() };
         let record = Arc::new(Record {
             revision,
             at: self.clock,
-            author: command.author.clone(),
+            author: Author { scope, ..Author::new(&author.name, &author.origin) },
             request: command.request.as_ref().map(|request| request.id.clone()),
             cause: plan.cause,
             objects: plan.objects,
@@ -186,8 +246,10 @@ impl Replicated {
             let timeout_ms = u64::try_from(pending.as_millis()).unwrap_or(u64::MAX);
             WallTime(self.clock.0.saturating_add(timeout_ms))
         });
-        // This ends any pending confirmation: only a revert or rollback gets here while one is pending.
-        self.pending_confirm = deadline.map(|deadline| PendingConfirm { revision, deadline });
+        if !plan.is_beside_pending {
+            // This ends any pending confirmation: only a revert or rollback gets here while one is pending.
+            self.pending_confirm = deadline.map(|deadline| PendingConfirm { revision, deadline });
+        }
         Ok(Answer::Changed(Changed { record, deadline }))
     }
 
@@ -204,32 +266,4 @@ impl Replicated {
             }
         }
     }
-
-    /// Confirms the pending change. Also succeeds for the last confirmed revision, so a retry after a lost response is
-    /// safe.
-    pub(super) fn confirm(&mut self, revision: Revision) -> Result<(), Refusal> {
-        if self.pending_confirm.is_some_and(|pending| pending.revision == revision) {
-            self.pending_confirm = None;
-            self.confirmed = Some(revision);
-        } else if self.confirmed != Some(revision) {
-            return Err(Refusal::NothingOnTrial(revision));
-        }
-        Ok(())
-    }
-}
-
-/// Applies a plan to the site, or leaves the site unchanged if the result would be invalid.
-fn apply_plan(topology: &mut Arc<Topology>, plan: &Plan) -> Result<(), Refusal> {
-    // Build the index before cloning, so later changes of this site can reuse it.
-    topology.index();
-    let mut site = Topology::clone(topology);
-    site.apply_changes(&plan.objects);
-    if plan.is_checked
-        && let Err(errors) = limits::check_after(&site, &plan.objects)
-    {
-        let errors = errors.into_iter().map(|error| error.relative_to(topology));
-        return Err(Refusal::Limits(errors.collect()));
-    }
-    *topology = Arc::new(site);
-    Ok(())
 }

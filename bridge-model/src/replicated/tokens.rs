@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::{MemberRole, Refusal, WallTime};
+use super::{MemberRole, Refusal, Scope, WallTime};
 
 /// SHA-256 of a token's secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -48,6 +48,8 @@ pub struct Token {
     pub purpose: Purpose,
     /// The time from which the token is invalid.
     pub expires: WallTime,
+    /// The owner and limits of an API token.
+    pub scope: Scope,
 }
 
 /// The reason that a token is rejected.
@@ -81,7 +83,7 @@ impl Tokens {
         self.tokens.values()
     }
 
-    /// The name and API role of this token at `now`.
+    /// The API token with this digest at `now`, and its role.
     ///
     /// # Errors
     /// Fails if the token is unknown, expired or not an API token.
@@ -89,9 +91,9 @@ impl Tokens {
         &self,
         digest: TokenDigest,
         now: WallTime,
-    ) -> Result<(&str, ApiRole), BadToken> {
+    ) -> Result<(&Token, ApiRole), BadToken> {
         match self.get(digest, now)? {
-            Token { name, purpose: Purpose::Api(role), .. } => Ok((name, *role)),
+            token @ Token { purpose: Purpose::Api(role), .. } => Ok((token, *role)),
             _ => Err(BadToken::OtherPurpose),
         }
     }

@@ -2,12 +2,12 @@
 //!
 //! Protobuf readers skip fields they do not know, so an older member would apply part of a newer
 //! command and diverge without noticing. Every command is therefore stamped with
-//! [`Action::log_version`], and a member refuses stamps newer than its own. **New content in the log
+//! [`Command::log_version`], and a member refuses stamps newer than its own. **New content in the log
 //! needs a clause in this file.**
 
 use std::fmt;
 
-use super::{Action, Change, Edit, NodeId, Object, Replicated};
+use super::{Action, Change, Command, Edit, NodeId, Object, Replicated};
 use crate::topology::{
     ControlPlane, Fragmentation, Kind, MacPolicy, Mirror, RateLimit, SendsTo, Topology, TunnelZone,
 };
@@ -49,6 +49,14 @@ impl fmt::Display for LogVersion {
     }
 }
 
+impl Command {
+    /// The oldest log version that can apply this command.
+    pub fn log_version(&self) -> LogVersion {
+        let is_plain = self.author.scope.is_empty() && !self.author.force;
+        self.action.log_version().max(if is_plain { LogVersion::V1 } else { LogVersion::V3 })
+    }
+}
+
 impl Action {
     /// The oldest log version that can apply this action.
     pub fn log_version(&self) -> LogVersion {
@@ -59,6 +67,7 @@ impl Action {
             Self::Grant(assignment) if assignment.failover.unless_default().is_some() => {
                 LogVersion::V2
             }
+            Self::Mint(token) if !token.scope.is_empty() => LogVersion::V3,
             Self::Rotate(_) => LogVersion::V2,
             Self::Confirm(_)
             | Self::Revert { .. }
@@ -95,7 +104,11 @@ fn of_site(site: &Topology) -> LogVersion {
 /// The oldest log version that can hold an object. A newer field raises the version only when it is set to something
 /// other than its default.
 fn of_object(object: &Object) -> LogVersion {
-    let of_metadata = if object.metadata().is_some() { LogVersion::V2 } else { LogVersion::V1 };
+    let of_metadata = match object.metadata() {
+        None => LogVersion::V1,
+        Some(metadata) if metadata.owner.is_none() => LogVersion::V2,
+        Some(_) => LogVersion::V3,
+    };
     of_kind(object.reference().kind)
         .max(of_metadata)
         .max(of_link_protocols(object))
@@ -239,11 +252,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn description_or_label_needs_log_version_2() {
+    fn metadata_needs_a_newer_log_version() {
         for (keys, version) in [
             ("vni: 7", LogVersion::V1),
             ("description: x", LogVersion::V2),
             ("labels: {a: b}", LogVersion::V2),
+            ("owner: ci", LogVersion::V3),
         ] {
             let text = format!("bridges: [{{name: web, {keys}}}]");
             let site = crate::site::parse("test", &text).unwrap();

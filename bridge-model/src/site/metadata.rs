@@ -1,25 +1,27 @@
-//! `description` and `labels`, which every object takes.
+//! `description`, `labels` and `owner`, which every object takes.
 
 use std::collections::BTreeMap;
 
 use super::keys::Field;
 use super::node::{Node, Value};
 use super::object::Object;
-use super::values::{Errors, refuse, scalar};
+use super::values::{Errors, NAME, refuse, scalar};
 use crate::topology::{Metadata, Value as Written};
 
 const DESCRIPTION: &str = "description";
 const LABELS: &str = "labels";
+const OWNER: &str = "owner";
 
 pub(super) fn read(object: &mut Object<'_, '_>) -> Metadata {
     Metadata {
         description: object.optional(DESCRIPTION, description).unwrap_or_default(),
         labels: object.optional(LABELS, labels).unwrap_or_default(),
+        owner: object.optional(OWNER, NAME.read),
     }
 }
 
-pub(crate) fn fields(metadata: Option<&Metadata>) -> [Field; 2] {
-    let Metadata { description, labels } = metadata.cloned().unwrap_or_default();
+pub(crate) fn fields(metadata: Option<&Metadata>) -> [Field; 3] {
+    let Metadata { description, labels, owner } = metadata.cloned().unwrap_or_default();
     let field = |key, is_default, value| {
         let value = if is_default { Written::Absent } else { value };
         Field { key, value, identity: false, is_default }
@@ -27,6 +29,7 @@ pub(crate) fn fields(metadata: Option<&Metadata>) -> [Field; 2] {
     [
         field(DESCRIPTION, description.is_empty(), Written::FreeText(description)),
         field(LABELS, labels.is_empty(), Written::Labels(labels)),
+        field(OWNER, owner.is_none(), owner.map_or(Written::Absent, Written::text)),
     ]
 }
 
@@ -105,13 +108,14 @@ failover: {@}
     }
 
     #[test]
-    fn description_and_labels_round_trip_on_every_kind() {
-        let keys = "description: Web tier, labels: {rack: 04, public: true, note: }";
+    fn metadata_round_trips_on_every_kind() {
+        let keys = "description: Web tier, labels: {rack: 04, public: true, note: }, owner: ci";
         let site = parse("test", &EVERY_KIND.replace('@', keys)).unwrap();
 
         let labels = [("note", ""), ("public", "true"), ("rack", "04")];
         let labels = labels.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
-        let expected = Metadata { description: "Web tier".to_owned(), labels };
+        let owner = "ci".parse().ok();
+        let expected = Metadata { description: "Web tier".to_owned(), labels, owner };
         assert_eq!(site.objects().count(), 11);
         assert!(site.objects().all(|object| site.metadata.get(&object) == Some(&expected)));
         assert_eq!(parse("export", &to_yaml(&site)).unwrap(), site);
@@ -219,7 +223,7 @@ failover: {@}
         ) {
             labels.retain(|key, value| Metadata::check_label(key, value).is_ok());
             let mut site = bridge("vni: 7").unwrap();
-            site.set_metadata(web(), Metadata { description, labels });
+            site.set_metadata(web(), Metadata { description, labels, owner: None });
 
             let yaml = to_yaml(&site);
 

@@ -33,12 +33,31 @@ pub use error::{OtherLocation, SiteError, SiteErrors};
 pub use keys::KeyInfo;
 pub use reference::reference;
 
+use crate::replicated::Object;
 use crate::topology::{Failover, ObjectRef, Topology};
 
 /// Parses and validates a site file. All errors are reported at once: unknown keys, bad values and those of
 /// [`Topology::check`]. Only a YAML syntax error stops parsing. Messages show `source_name` before line and column.
 pub fn parse(source_name: &str, text: &str) -> Result<Topology, SiteErrors> {
-    let mut site = parse_over(source_name, text, &Topology::default())?;
+    parse_beside(source_name, text, &Topology::default(), |_| false)
+}
+
+/// Parses a document that replaces the objects of one owner, and returns only the document's objects. They may refer to
+/// `others`, the rest of the site. Objects of other owners that satisfy `is_skipped` are left out before validation.
+pub fn parse_beside(
+    source_name: &str,
+    text: &str,
+    others: &Topology,
+    is_skipped: impl Fn(&Object) -> bool,
+) -> Result<Topology, SiteErrors> {
+    let mut site = read(source_name, text, |document| {
+        if others.has_owners() || document.topology.has_owners() {
+            for object in document.topology.all_objects().into_iter().filter(is_skipped) {
+                document.topology.take(&object.reference());
+            }
+        }
+        document.check(others);
+    })?;
     if !site.metadata.contains_key(&Failover::reference()) {
         site.failover = site.failover.and_then(Failover::unless_default);
     }
@@ -49,12 +68,12 @@ pub fn parse(source_name: &str, text: &str) -> Result<Topology, SiteErrors> {
 /// objects of `base`, and both are validated together. Errors in objects that are only in `base` are left to
 /// [`Topology::check`] of the merged site.
 pub fn parse_over(source_name: &str, text: &str, base: &Topology) -> Result<Topology, SiteErrors> {
-    read(source_name, text, Some(base))
+    read(source_name, text, |document| document.check(base))
 }
 
 /// Parses the objects of a document without checking references or constraints between them.
 pub fn parse_objects(source_name: &str, text: &str) -> Result<Topology, SiteErrors> {
-    read(source_name, text, None)
+    read(source_name, text, |_| ())
 }
 
 /// The keys that a document writes for each of its objects. Objects that cannot be read are missing.
@@ -62,13 +81,15 @@ pub fn written_keys(text: &str) -> BTreeMap<ObjectRef, BTreeSet<String>> {
     node::read(text).map(|root| document::Document::read(&root).written_keys()).unwrap_or_default()
 }
 
-fn read(source_name: &str, text: &str, base: Option<&Topology>) -> Result<Topology, SiteErrors> {
+fn read(
+    source_name: &str,
+    text: &str,
+    check: impl FnOnce(&mut document::Document<'_>),
+) -> Result<Topology, SiteErrors> {
     let all = |errors| SiteErrors::new(source_name, text, errors);
     let root = node::read(text).map_err(|error| all(vec![*error]))?;
     let mut document = document::Document::read(&root);
-    if let Some(base) = base {
-        document.check(base);
-    }
+    check(&mut document);
     if document.errors.is_empty() { Ok(document.topology) } else { Err(all(document.errors)) }
 }
 

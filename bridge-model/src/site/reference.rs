@@ -7,7 +7,7 @@ use crate::topology::{
     VlanLink,
 };
 
-/// Every key of the site file but `description` and `labels`, which every object takes.
+/// Every key of the site file but `description`, `labels` and `owner`, which every object takes.
 pub fn reference() -> Vec<KeyInfo> {
     Kind::ALL.iter().map(|kind| section(*kind)).collect()
 }

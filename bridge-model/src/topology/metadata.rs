@@ -1,16 +1,19 @@
-//! Descriptions and labels that users and tools attach to objects. Forwarding never reads them.
+//! Descriptions, labels and owners that users and tools attach to objects. Forwarding never reads them.
 
 use std::collections::BTreeMap;
 
 use crate::text::{Quoted, needs_escape};
+use crate::types::Name;
 
-/// The description and labels of one object.
+/// The description, labels and owner of one object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Metadata {
     /// A free-text description; empty if there is none.
     pub description: String,
     /// The label values, keyed by label key. A value may be empty.
     pub labels: BTreeMap<String, String>,
+    /// The tool or team that manages the object. Others need force to change it.
+    pub owner: Option<Name>,
 }
 
 /// A description or label is past its limit, or a key is malformed.
@@ -51,9 +54,9 @@ impl Metadata {
     /// The longest value of a label.
     pub const VALUE_BYTES_MAX: usize = 512;
 
-    /// Whether there is neither a description nor a label.
+    /// Whether there is no description, label or owner.
     pub fn is_empty(&self) -> bool {
-        self.description.is_empty() && self.labels.is_empty()
+        self.description.is_empty() && self.labels.is_empty() && self.owner.is_none()
     }
 
     /// Whether `text` can be a description.

@@ -80,14 +80,14 @@ pub struct Topology {
     /// The fail-over timers. In a site, `None` means the defaults. A document that is merged over a site may spell out
     /// the defaults to restore them.
     pub failover: Option<Failover>,
-    /// The description and labels of each object that has any.
+    /// The description, labels and owner of each object that has any.
     pub metadata: SharedMap<ObjectRef, Metadata>,
     /// The cache behind [`Topology::index`].
     pub index_cache: IndexCache,
 }
 
 impl Topology {
-    /// Replaces the description and labels of an object; returns those that it had.
+    /// Replaces the metadata of an object, and returns the previous metadata.
     pub(crate) fn set_metadata(&mut self, object: ObjectRef, metadata: Metadata) -> Metadata {
         let old = if metadata.is_empty() {
             self.metadata.remove(&object)
@@ -97,7 +97,7 @@ impl Topology {
         old.unwrap_or_default()
     }
 
-    /// The objects whose description or labels are not the same in `other`.
+    /// The objects whose metadata is not the same in `other`.
     pub(crate) fn metadata_differences<'a>(&'a self, other: &'a Self) -> BTreeSet<&'a ObjectRef> {
         self.metadata.diff(&other.metadata).into_iter().map(|(object, ..)| object).collect()
     }

@@ -6,6 +6,7 @@ mod commit_confirmed;
 mod drafts;
 mod fast_validation;
 mod incremental;
+mod owners;
 mod properties;
 
 use bridge_model::replicated::{
@@ -58,7 +59,7 @@ impl Cluster {
 }
 
 fn author() -> Author {
-    Author { name: "ada".to_owned(), origin: "gw-a".to_owned() }
+    Author::new("ada", "gw-a")
 }
 
 #[track_caller]
@@ -343,15 +344,15 @@ fn retried_no_op_request_is_still_answered_as_unchanged() {
 fn preview_matches_apply_without_changing_state() {
     let cluster = small();
     let edits = vec![put(link("gw", 10, "web"))];
-    let change = Change { edits, ..Change::default() };
-    let (site, record) = cluster.state.preview(&change).unwrap();
+    let action = change(edits);
+    let (site, record) = cluster.state.preview(&action, &author()).unwrap();
     let mut applied = cluster.clone();
-    let answer = applied.apply(Action::Change(change));
+    let answer = applied.apply(action);
     assert_eq!(site, applied.state.topology);
     assert_eq!(record.objects, changed(&answer).record.objects);
     assert_eq!(record.revision, cluster.state.revision);
-    let wrong = Change { edits: vec![put(link("gw", 10, "no"))], ..Change::default() };
-    let refusal = cluster.state.preview(&wrong).unwrap_err();
+    let wrong = change(vec![put(link("gw", 10, "no"))]);
+    let refusal = cluster.state.preview(&wrong, &author()).unwrap_err();
     assert!(matches!(refusal, Refusal::Limits(_)), "{refusal}");
     assert_eq!(cluster.state, small().state);
 }

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use bridge_model::topology::Selector;
+use bridge_model::types::Name;
 use clap::Args;
 
 use super::objects::{Listed, Target, listed, target};
@@ -18,13 +19,24 @@ pub(crate) struct RequestId {
     pub(crate) request_id: Option<String>,
 }
 
+/// The options that say whose objects a change may touch.
+#[derive(Debug, Args)]
+pub(crate) struct Ownership {
+    /// Act as this owner: new objects are its own, and only those are pruned or rolled back [default: the credential's]
+    #[arg(long, value_name = "NAME")]
+    pub(crate) owner: Option<Name>,
+    /// Also change objects of other owners, and take over those that name no owner
+    #[arg(long)]
+    pub(crate) force: bool,
+}
+
 /// Arguments of `apply`.
 #[derive(Debug, Args)]
 pub(crate) struct Apply {
     /// The site document; `-` is stdin
     #[arg(short, long, value_name = "FILE")]
     pub(crate) file: PathBuf,
-    /// Remove objects that the document does not name
+    /// Remove your objects that the document does not name
     #[arg(long)]
     pub(crate) prune: bool,
     #[command(flatten)]
@@ -37,6 +49,8 @@ pub(crate) struct Apply {
     pub(crate) expected_revision: Option<u64>,
     #[command(flatten)]
     pub(crate) request: RequestId,
+    #[command(flatten)]
+    pub(crate) ownership: Ownership,
     /// Commit-confirmed: roll the change back after this time, for example 5m, unless `sluice confirm` is run
     #[arg(long, value_parser = timeout, value_name = "TIME", conflicts_with = "dry_run")]
     pub(crate) confirm: Option<Duration>,
@@ -83,6 +97,8 @@ pub(crate) struct Delete {
     pub(crate) dry_run: bool,
     #[command(flatten)]
     pub(crate) request: RequestId,
+    #[command(flatten)]
+    pub(crate) ownership: Ownership,
 }
 
 impl Delete {
@@ -146,6 +162,8 @@ pub(crate) struct Rollback {
     pub(crate) dry_run: bool,
     #[command(flatten)]
     pub(crate) request: RequestId,
+    #[command(flatten)]
+    pub(crate) ownership: Ownership,
 }
 
 /// Arguments of `confirm`.
@@ -164,4 +182,6 @@ pub(crate) struct Diff {
     /// Count objects that the document does not name as removed
     #[arg(long)]
     pub(crate) prune: bool,
+    #[command(flatten)]
+    pub(crate) ownership: Ownership,
 }

@@ -3,9 +3,14 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use bridge_model::replicated::Scope;
+use bridge_model::topology::VlanSet;
+use bridge_model::types::Name;
 use clap::{ArgGroup, Args, Subcommand};
 use proto::v1::rotate_ca_request::Step;
 use proto::v1::{ApiRole, MemberRole};
+
+use crate::kind::{self, Kind};
 
 /// Subcommands of `cluster`.
 #[derive(Debug, Subcommand)]
@@ -16,6 +21,8 @@ pub(crate) enum Cluster {
     Init,
     /// Create a token for one host to join, or for API clients
     Token(ClusterToken),
+    /// List the tokens with their roles and limits, without their secrets
+    Tokens,
     /// Revoke a token
     RevokeToken {
         /// The name of the token
@@ -69,6 +76,9 @@ pub(crate) enum Cluster {
         /// Check only; change nothing
         #[arg(long)]
         dry_run: bool,
+        /// Also change and remove objects that have an owner
+        #[arg(long)]
+        force: bool,
     },
     /// Compare the replicated state of all members; exit code 12 if they differ
     Hash,
@@ -156,6 +166,8 @@ pub(crate) struct ClusterToken {
     /// The name of the token [default: a random name]
     #[arg(long)]
     pub(crate) name: Option<String>,
+    #[command(flatten)]
+    pub(crate) scope: CredentialScope,
 }
 
 /// Arguments of `cluster join`.
@@ -188,6 +200,41 @@ pub(crate) struct ClusterCertificate {
     /// Replace existing files
     #[arg(long)]
     pub(crate) replace: bool,
+    #[command(flatten)]
+    pub(crate) scope: CredentialScope,
+}
+
+/// The owner and the limits of a new credential.
+#[derive(Debug, Args)]
+pub(crate) struct CredentialScope {
+    /// For a provisioner: the owner that the client acts as
+    #[arg(long, value_name = "NAME")]
+    owner: Option<Name>,
+    /// For a provisioner: allow changes only to these kinds, such as bridges,vlanLinks
+    #[arg(long, value_delimiter = ',', value_parser = kind::parse, value_name = "LIST")]
+    kinds: Vec<Kind>,
+    /// For a provisioner: allow changes only to VLANs of these gateway bridges
+    #[arg(long, value_delimiter = ',', value_name = "LIST")]
+    gateway_bridges: Vec<Name>,
+    /// For a provisioner: allow changes only to these VLANs, such as 100-199,300
+    #[arg(long, value_parser = vids, value_name = "LIST")]
+    vids: Option<VlanSet>,
+}
+
+impl CredentialScope {
+    /// Converts to the API's message, or returns `None` if no option is given.
+    pub(crate) fn to_api(&self) -> Option<proto::v1::CredentialScope> {
+        proto::replicated::scope_message(&Scope {
+            owner: self.owner.clone(),
+            kinds: self.kinds.iter().copied().collect(),
+            gateway_bridges: self.gateway_bridges.iter().cloned().collect(),
+            vids: self.vids.clone(),
+        })
+    }
+}
+
+fn vids(text: &str) -> Result<VlanSet, String> {
+    Scope::parse_vids(text).ok_or_else(|| "expected VIDs such as 100-199,300".to_owned())
 }
 
 /// The longest lifetime: 3650 days.

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::RequestId;
 use super::objects::{Listed, Target, listed, target};
+use super::{Ownership, RequestId};
 
 /// Arguments of `create`.
 #[derive(Debug, Args)]
@@ -31,6 +31,8 @@ pub(crate) struct Create {
     pub(crate) dry_run: bool,
     #[command(flatten)]
     pub(crate) request: RequestId,
+    #[command(flatten)]
+    pub(crate) ownership: Ownership,
 }
 
 /// Arguments of `edit`.
@@ -46,4 +48,6 @@ pub(crate) struct Edit {
     /// Show the plan and keep the edited file; change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
+    #[command(flatten)]
+    pub(crate) ownership: Ownership,
 }

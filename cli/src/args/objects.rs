@@ -1,6 +1,7 @@
 //! Arguments of the commands that read objects of the site.
 
 use bridge_model::topology::Selector;
+use bridge_model::types::Name;
 use clap::Args;
 
 use crate::kind::{self, Kind};
@@ -19,6 +20,9 @@ pub(crate) struct Get {
     /// Only objects with these values of bridge, gatewayBridge, host, port, vni or zone: bridge=web,host=gw-a
     #[arg(long, value_name = "KEY=VALUE,...")]
     pub(crate) filter: Option<String>,
+    /// Only objects of this owner
+    #[arg(long, value_name = "NAME")]
+    pub(crate) owner: Option<Name>,
     /// After the listing, print each change until interrupted
     #[arg(short, long)]
     pub(crate) watch: bool,

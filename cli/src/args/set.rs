@@ -2,8 +2,8 @@
 
 use clap::Args;
 
-use super::RequestId;
 use super::objects::{Target, target};
+use super::{Ownership, RequestId};
 
 /// Arguments of `set`.
 #[derive(Debug, Args)]
@@ -11,7 +11,7 @@ use super::objects::{Target, target};
     sluice set accessPorts/p1 admin=down\n  \
     sluice set trunk trunk0 allowed=10,20-30 native=none\n  \
     sluice set trunk trunk0 allowed+=40 allowed-=25\n  \
-    sluice set bridges/web description='Web tier' labels.owner=netops")]
+    sluice set bridges/web description='Web tier' labels.team=netops")]
 pub(crate) struct Set {
     /// The object, such as `accessPorts/p1`, or its kind with the name as the next argument
     #[arg(value_name = "KIND/NAME", value_parser = target)]
@@ -24,4 +24,6 @@ pub(crate) struct Set {
     pub(crate) dry_run: bool,
     #[command(flatten)]
     pub(crate) request: RequestId,
+    #[command(flatten)]
+    pub(crate) ownership: Ownership,
 }

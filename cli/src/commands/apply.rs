@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 use std::io::{self, Write};
 
 use bridge_model::preflight::truncation::Truncation;
-use bridge_model::site;
+use bridge_model::site::{self, SiteErrors};
 use bridge_model::text::Escaped;
 use bridge_model::topology::Topology;
 use proto::v1::difference::Kind;
@@ -39,6 +39,8 @@ pub(super) async fn apply<W: Write>(
         request_id: String::new(),
         confirm_timeout: None,
         allow_empty: given.consent.allow_empty,
+        owner: request::owner(client, &given.ownership).await?,
+        force: given.ownership.force,
     };
     let plan = call(client, &document, "apply", request.clone()).await?;
     let omissions = if given.prune { None } else { omissions::find(&plan, &document.text) };
@@ -104,6 +106,8 @@ pub(super) async fn diff<W: Write>(
         confirm_timeout: None,
         // A diff changes nothing, so an empty document is harmless.
         allow_empty: true,
+        owner: request::owner(client, &given.ownership).await?,
+        force: given.ownership.force,
     };
     let plan = call(client, &document, "compare", request).await?;
     let text = plan_text(&plan, &document, out.colour);
@@ -177,7 +181,12 @@ async fn call(
         Err(failure)
             if failure.reason() == Some(ErrorReason::SiteInvalid) && !is_truncation(&failure) =>
         {
-            Err(validate_locally(client, document, prune).await.unwrap_or(failure))
+            let errors = validate_locally(client, document, prune).await;
+            // A pruning document may refer to other owners' objects, which only the daemon takes into account.
+            let count = failure.metadata("mistakes").filter(|_| prune);
+            let errors =
+                errors.filter(|it| count.is_none_or(|count| count == it.len().to_string()));
+            Err(errors.map_or(failure, |errors| Failure::Site(format_errors(&errors))))
         }
         other => other,
     }
@@ -185,14 +194,12 @@ async fn call(
 
 /// Whether the daemon rejected the document as empty or truncated, which explains any other errors in it.
 fn is_truncation(failure: &Failure) -> bool {
-    let Failure::Api { status, .. } = failure else { return false };
-    proto::failure::Failure::from_status(status)
-        .is_some_and(|failure| failure.metadata.contains_key("truncation"))
+    failure.metadata("truncation").is_some()
 }
 
 /// Validates the document locally on top of the daemon's site. Returns `None` if no error is found, as when the
 /// versions differ or the site has changed meanwhile.
-async fn validate_locally(client: &Client, document: &Document, prune: bool) -> Option<Failure> {
+async fn validate_locally(client: &Client, document: &Document, prune: bool) -> Option<SiteErrors> {
     let base = if prune {
         Topology::default()
     } else {
@@ -200,8 +207,7 @@ async fn validate_locally(client: &Client, document: &Document, prune: bool) -> 
         let site = client.call("export the site", config.export(ExportRequest {})).await.ok()?;
         site::parse("the site", &site.document).ok()?
     };
-    let errors = site::parse_over(&document.name, &document.text, &base).err()?;
-    Some(Failure::Site(format_errors(&errors)))
+    site::parse_over(&document.name, &document.text, &base).err()
 }
 
 fn objects(answer: &ApplyResponse) -> Vec<String> {

@@ -59,9 +59,9 @@ impl Assignment {
         self.value.as_ref()?.as_str()
     }
 
-    /// Whether the assignment sets the description or labels.
+    /// Whether the assignment sets the description, labels or owner.
     pub(super) fn is_metadata(&self) -> bool {
-        matches!(self.key(), "description" | "labels")
+        matches!(self.key(), "description" | "labels" | "owner")
     }
 
     /// Returns the API field mask paths for the key.

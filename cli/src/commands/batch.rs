@@ -7,7 +7,7 @@ use proto::v1::batch_change_request::{Step, step};
 use proto::v1::{BatchChangeRequest, CreateResourceRequest, DeleteResourceRequest};
 
 use super::{history, request};
-use crate::args::RequestId;
+use crate::args::{Ownership, RequestId};
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
@@ -22,6 +22,7 @@ pub(super) struct Batch<'a> {
     /// Notes to print before the daemon's own.
     pub(super) notes: Vec<String>,
     pub(super) request: &'a RequestId,
+    pub(super) ownership: &'a Ownership,
     pub(super) dry_run: bool,
 }
 
@@ -38,6 +39,8 @@ impl Batch<'_> {
             request_id: id.clone(),
             validate_only: self.dry_run,
             expected_revision: 0,
+            owner: request::owner(client, self.ownership).await?,
+            force: self.ownership.force,
         });
         let mut config = client.config();
         let answer = client.call(self.task, config.batch_change(request)).await;

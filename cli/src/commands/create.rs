@@ -50,10 +50,11 @@ pub(super) async fn run<W: Write>(
         steps: objects.iter().map(batch::create).collect(),
         notes: Vec::new(),
         request: &given.request,
+        ownership: &given.ownership,
         dry_run: given.dry_run,
     };
     batch.run(client, out).await.map_err(|failure| match failure.reason() {
-        Some(ErrorReason::ResourceExists) => failure.advise(
+        Some(ErrorReason::ResourceExists) if failure.metadata("owner").is_none() => failure.advise(
             "nothing was created; `sluice set` and `sluice edit` change an existing object",
         ),
         _ => failure,

@@ -68,8 +68,14 @@ pub(super) async fn run<W: Write>(
         batch::delete(DeleteResourceRequest { name, etag, allow_missing, ..Default::default() })
     };
     let steps = objects.into_iter().map(step).collect();
-    let batch =
-        Batch { task: "delete", steps, notes, request: &given.request, dry_run: given.dry_run };
+    let batch = Batch {
+        task: "delete",
+        steps,
+        notes,
+        request: &given.request,
+        ownership: &given.ownership,
+        dry_run: given.dry_run,
+    };
     batch.run(client, out).await
 }
 

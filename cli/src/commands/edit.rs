@@ -116,14 +116,23 @@ impl Session<'_> {
         let resource = Some(Resource { etag: self.etag.clone(), ..edited });
         let validate_only = self.given.dry_run;
         let request_id = request::id(&RequestId { request_id: None }, validate_only)?;
+        let ownership = &self.given.ownership;
+        let (owner, force) = (request::owner(self.client, ownership).await?, ownership.force);
         let (mut config, task) = (self.client.config(), format!("change {reference}"));
         // Default fail-over timers are not stored and have no etag, so a conflict appears as `ResourceExists`.
         let answer = if self.etag.is_empty() {
-            let request = CreateResourceRequest { resource, request_id, validate_only };
+            let request =
+                CreateResourceRequest { resource, request_id, validate_only, owner, force };
             self.client.call(&task, config.create_resource(request)).await
         } else {
-            let request =
-                UpdateResourceRequest { resource, request_id, validate_only, ..Default::default() };
+            let request = UpdateResourceRequest {
+                resource,
+                request_id,
+                validate_only,
+                owner,
+                force,
+                ..Default::default()
+            };
             self.client.call(&task, config.update_resource(request)).await
         };
         let conflicts = [ErrorReason::EtagMismatch, ErrorReason::ResourceExists].map(Some);

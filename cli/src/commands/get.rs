@@ -8,6 +8,7 @@ use std::io::Write;
 use bridge_model::replicated::Object;
 use bridge_model::site;
 use bridge_model::topology::{Failover, Filter, ObjectRef, Selector, Topology};
+use bridge_model::types::Name;
 use proto::v1::condition::Severity;
 use proto::v1::resource::Spec;
 use proto::v1::{
@@ -28,11 +29,12 @@ use crate::output::{
     Format, Output, Progress, Report, Table, enum_word, exact_span, vid_ranges, yes_no,
 };
 
-/// The label selector and field filter of `get`.
+/// The label selector, field filter and owner of `get`.
 #[derive(Debug, Default)]
 struct Criteria {
     selector: Selector,
     filter: Filter,
+    owner: Option<Name>,
 }
 
 impl Criteria {
@@ -42,13 +44,16 @@ impl Criteria {
         Ok(Self {
             selector: given.selector.clone().unwrap_or_default(),
             filter: filter.unwrap_or_default(),
+            owner: given.owner.clone(),
         })
     }
 
     /// Whether the resource matches. An object from a newer release that cannot be decoded passes the filter.
     fn matches(&self, resource: &Resource) -> bool {
         let passes = || model(resource).ok().is_none_or(|object| self.filter.matches(&object));
-        self.selector.matches(&resource.labels) && (self.filter.is_empty() || passes())
+        self.owner.as_ref().is_none_or(|owner| owner.as_str() == resource.owner)
+            && self.selector.matches(&resource.labels)
+            && (self.filter.is_empty() || passes())
     }
 }
 
@@ -71,8 +76,8 @@ pub(super) async fn run<W: Write>(
             let why = "interfaces are no objects of the site: --selector, --watch and --export do not apply";
             return Err(Failure::Usage(why.to_owned()));
         }
-        Listed::Interfaces(_) if given.filter.is_some() => {
-            let why = "interfaces are no objects of the site: --filter does not apply";
+        Listed::Interfaces(_) if given.filter.is_some() || given.owner.is_some() => {
+            let why = "interfaces are no objects of the site: --filter and --owner do not apply";
             return Err(Failure::Usage(why.to_owned()));
         }
         Listed::Interfaces(name) => {
@@ -92,6 +97,9 @@ pub(super) async fn run<W: Write>(
     }
     if name.is_some() && given.filter.is_some() {
         return Err(Failure::Usage("give a name or --filter, not both".to_owned()));
+    }
+    if name.is_some() && given.owner.is_some() {
+        return Err(Failure::Usage("give a name or --owner, not both".to_owned()));
     }
     let wanted = Criteria::of(kind, &given)?;
     if given.watch {
@@ -240,6 +248,7 @@ async fn pages(
             label_selector: wanted.selector.to_string(),
             filter: wanted.filter.to_string(),
             brief_status: hosts == Hosts::Behind,
+            owner: wanted.owner.as_ref().map(ToString::to_string).unwrap_or_default(),
         };
         let page = client.call(&task, config.list_resources(request)).await?;
         // Filter on the client too, because release 0.1.0 ignores the selector and the filter.
@@ -288,6 +297,8 @@ fn headings(kind: Kind) -> &'static [&'static str] {
 /// Builds the table of objects, including whether each is programmed.
 fn table(kind: Kind, resources: &[Resource], format: Format) -> Table {
     let mut all = headings(kind).to_vec();
+    let has_owners = resources.iter().any(|resource| !resource.owner.is_empty());
+    all.extend(has_owners.then_some("OWNER"));
     all.push("PROGRAMMED");
     if kind == Kind::VlanLink {
         all.extend(["READY", "FORWARDER", "VNI"]);
@@ -303,6 +314,7 @@ fn table(kind: Kind, resources: &[Resource], format: Format) -> Table {
         let mtu = status.and_then(|status| status.effective_mtu);
         cells.extend(resource.spec.as_ref().map(|spec| cells_of(spec, mtu)).unwrap_or_default());
         cells.resize(headings(kind).len(), String::new());
+        cells.extend(has_owners.then(|| resource.owner.clone()));
         cells.push(status.map(programmed).unwrap_or_default());
         if kind == Kind::VlanLink {
             cells.extend(ready::cells(status.and_then(|status| status.readiness.as_ref())));

@@ -98,6 +98,8 @@ pub(super) async fn rollback<W: Write>(
         request_id: id.clone(),
         validate_only: given.dry_run,
         expected_revision: 0,
+        owner: request::owner(client, &given.ownership).await?,
+        force: given.ownership.force,
     };
     let mut config = client.config();
     let answer =

@@ -1,18 +1,43 @@
-//! Request metadata: the id that makes a change idempotent, and the maximum response size.
+//! Request metadata: the id that makes a change idempotent, its owner, and the maximum response size.
 
 use std::fmt::Write as _;
 use std::io::Read as _;
 use std::path::PathBuf;
 
+use bridge_model::replicated::LogVersion;
 use proto::limits::{ANSWER_BYTES_HEADER, LARGEST_ANSWER_BYTES};
+use proto::v1::{ErrorReason, GetClusterRequest};
 use tonic::Request;
 
-use crate::args::RequestId;
+use crate::args::{Ownership, RequestId};
+use crate::client::Client;
 use crate::failure::Failure;
 
 /// Returns the given request id or a random one; empty for a dry run, which changes nothing.
 pub(super) fn id(given: &RequestId, dry_run: bool) -> Result<String, Failure> {
     if dry_run { Ok(String::new()) } else { given.request_id.clone().map_or_else(random, Ok) }
+}
+
+/// Returns the `owner` field of a request.
+pub(super) async fn owner(client: &Client, given: &Ownership) -> Result<String, Failure> {
+    let Some(owner) = &given.owner else { return Ok(String::new()) };
+    require_owners(client).await?;
+    Ok(owner.to_string())
+}
+
+/// Fails if the daemon is too old for owners and limits. It would ignore those fields, and so prune the whole site or
+/// make a credential without limits.
+pub(super) async fn require_owners(client: &Client) -> Result<(), Failure> {
+    let (task, mut service) = ("check the daemon's release", client.cluster());
+    let cluster = client.call(task, service.get_cluster(GetClusterRequest {})).await?;
+    let own = cluster.members.iter().find(|member| member.name == cluster.member);
+    if own.is_some_and(|own| LogVersion::from_wire(own.supported_log_version) >= LogVersion::V3) {
+        return Ok(());
+    }
+    let message = format!("{} knows neither owners nor limits: upgrade it", cluster.member);
+    let status =
+        tonic::Status::from(proto::failure::Failure::new(ErrorReason::UpgradeRequired, message));
+    Err(Failure::Api { task: task.to_owned(), status: status.into() })
 }
 
 /// Wraps `message` in a request that allows the largest response this client can receive.

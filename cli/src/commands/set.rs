@@ -49,6 +49,8 @@ pub(super) async fn run<W: Write>(
         allow_missing: current.reference() == Failover::reference(),
         request_id: id.clone(),
         validate_only: given.dry_run,
+        owner: request::owner(client, &given.ownership).await?,
+        force: given.ownership.force,
     };
     let mut config = client.config();
     let task = format!("change {}", current.reference());

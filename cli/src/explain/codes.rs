@@ -75,8 +75,8 @@ pub(super) const fn error(reason: ErrorReason) -> Option<(&'static str, &'static
             "Read it again, and repeat the change with its new etag.",
         ),
         ErrorReason::ResourceExists => (
-            "An object with this name already exists.",
-            "Update it instead, or choose another name.",
+            "An object with this name already exists, or the object belongs to another owner.",
+            "Update it instead, or choose another name. Leave another owner's object to that owner, or use --force.",
         ),
         ErrorReason::RevisionCompacted => (
             "The revision is no longer in the history.",
@@ -95,8 +95,8 @@ pub(super) const fn error(reason: ErrorReason) -> Option<(&'static str, &'static
             "Have an administrator issue one: `sluice cluster certificate` or `sluice cluster token`.",
         ),
         ErrorReason::RoleInsufficient => (
-            "The role of the client, or of the host that was asked, does not allow this.",
-            "Have an administrator do it, or issue a certificate with a higher role. Send requests about cluster membership to a gateway or a witness.",
+            "The role of the client, or of the host that was asked, does not allow this; or the limits of the client's credential do not.",
+            "Have an administrator do it, or issue a credential with a higher role or wider limits. Send requests about cluster membership to a gateway or a witness.",
         ),
         ErrorReason::TokenInvalid => (
             "The token is unknown, expired, used, or for something else.",

@@ -149,6 +149,7 @@ fn resource(name: &str, spec: Spec) -> Resource {
         etag,
         description,
         labels,
+        owner: String::new(),
     }
 }
 

@@ -11,6 +11,26 @@ fn requests_of(arguments: &[&str]) -> String {
 }
 
 #[test]
+fn owner_or_limit_is_not_sent_to_a_daemon_that_would_ignore_it() {
+    for command in [
+        "apply --prune --owner ci -f -",
+        "delete bridges/web --owner ci",
+        "rollback 3 --owner ci",
+        "cluster token --api provisioner --vids 100-199",
+    ] {
+        let daemon = Daemon::start(Mode::Healthy);
+
+        let outcome = daemon.run_with(&command.split(' ').collect::<Vec<_>>(), "hosts: []\n");
+
+        assert!(outcome.stderr.contains("knows neither owners nor limits"), "{}", outcome.stderr);
+        assert!(
+            daemon.requests().iter().all(|request| request.contains("GetCluster")),
+            "{command}"
+        );
+    }
+}
+
+#[test]
 fn every_filter_of_fdb_show_reaches_the_daemon() {
     let requests = requests_of(&[
         "fdb",

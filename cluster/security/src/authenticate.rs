@@ -11,7 +11,7 @@ use std::time::Duration;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
 use axum::http::{Extensions, HeaderMap, Method, Request, Response};
-use bridge_model::replicated::{ApiRole, Replicated, TokenDigest};
+use bridge_model::replicated::{ApiRole, Replicated, Scope, TokenDigest};
 use bridge_model::text::Quoted;
 use futures_util::future::BoxFuture;
 use proto::failure::Failure;
@@ -99,15 +99,16 @@ impl Authenticator {
         credential: &Credential,
         remote: Option<SocketAddr>,
     ) -> Result<Caller, Failure> {
-        let (name, role) = match credential {
+        let (name, role, scope) = match credential {
             Credential::Local(0) => return Ok(Caller::local("root")),
             Credential::Local(uid) => return Ok(Caller::local(&uid.to_string())),
             Credential::Certificate(certified) => {
-                (certified.identity.name.clone(), self.certified_role(certified)?)
+                let ClientIdentity { name, scope, .. } = &certified.identity;
+                (name.clone(), self.certified_role(certified)?, scope.clone())
             }
             Credential::Token(digest) => self.token(*digest)?,
         };
-        Ok(Caller { name, role, remote })
+        Ok(Caller { name, role, remote, scope })
     }
 
     /// Validates a client certificate and returns its role. Runs for each request, because a connection can outlive its
@@ -133,16 +134,16 @@ impl Authenticator {
         Ok(identity.role)
     }
 
-    fn token(&self, digest: TokenDigest) -> Result<(String, ApiRole), Failure> {
+    fn token(&self, digest: TokenDigest) -> Result<(String, ApiRole, Scope), Failure> {
         let (now, state) = ((self.wall)(), (self.state)());
         match state.tokens.api_role(digest, now) {
             // Refuse a token named `local:...`, because the history would show its caller as a user of the local
             // socket.
-            Ok((name, _)) if name.starts_with("local:") => Err(unauthenticated(format!(
+            Ok((token, _)) if token.name.starts_with("local:") => Err(unauthenticated(format!(
                 "the token has the name {}, which no token may have",
-                Quoted(name)
+                Quoted(&token.name)
             ))),
-            Ok((name, role)) => Ok((name.to_owned(), role)),
+            Ok((token, role)) => Ok((token.name.clone(), role, token.scope.clone())),
             Err(error) => {
                 let known = state.tokens.iter().find(|token| token.digest == digest);
                 Err(unauthenticated(known.filter(|token| token.expires <= now).map_or_else(

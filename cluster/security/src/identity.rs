@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::net::IpAddr;
 
-use bridge_model::replicated::{ApiRole, CaId, ClusterId, NodeId, WallTime};
+use bridge_model::replicated::{ApiRole, CaId, ClusterId, NodeId, Scope, WallTime};
 use bridge_model::text::Quoted;
 use proto::failure::Failure;
 use proto::v1::ErrorReason;
@@ -38,6 +38,9 @@ pub struct ClientIdentity {
     pub name: String,
     /// The role that the certificate grants.
     pub role: ApiRole,
+    /// The owner and limits. They follow the role in the URI, so a release that does not know them refuses the
+    /// certificate.
+    pub scope: Scope,
 }
 
 /// An identity together with the other data read from its certificate.
@@ -115,7 +118,8 @@ impl fmt::Display for MemberIdentity {
 
 impl fmt::Display for ClientIdentity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "sluice://{}/client/{}?role={}", self.cluster, self.name, self.role)
+        write!(f, "sluice://{}/client/{}?role={}", self.cluster, self.name, self.role)?;
+        self.scope.terms().iter().try_for_each(|term| write!(f, "&{term}"))
     }
 }
 
@@ -175,14 +179,17 @@ impl ClientIdentity {
     pub fn from_uri(uri: &str) -> Result<Self, BadIdentity> {
         let bad = || BadIdentity::BadUri(uri.to_owned(), CLIENT_FORM);
         let (cluster, rest) = split_cluster(uri).ok_or_else(bad)?;
-        let (name, role) = rest
+        let (name, rest) = rest
             .strip_prefix("client/")
             .and_then(|rest| rest.split_once("?role="))
             .ok_or_else(bad)?;
         check_client_name(name)?;
+        let mut terms = rest.split('&');
+        let role = terms.next().unwrap_or_default();
         let roles = [ApiRole::Viewer, ApiRole::Provisioner, ApiRole::Admin];
         let role = roles.into_iter().find(|known| known.to_string() == role).ok_or_else(bad)?;
-        let identity = Self { cluster, name: name.to_owned(), role };
+        let scope = Scope::from_terms(terms).filter(|scope| scope.suits(role)).ok_or_else(bad)?;
+        let identity = Self { cluster, name: name.to_owned(), role, scope };
         if identity.to_string() == uri { Ok(identity) } else { Err(bad()) }
     }
 
@@ -324,11 +331,26 @@ mod tests {
     fn identities_round_trip_through_uris() {
         let cluster = ClusterId([7; 16]);
         let member = MemberIdentity { cluster, node: NodeId(u64::MAX) };
-        let client =
-            ClientIdentity { cluster, name: "ci.robot@site_1-a".into(), role: ApiRole::Admin };
+        let client = ClientIdentity {
+            cluster,
+            name: "ci.robot@site_1-a".into(),
+            role: ApiRole::Admin,
+            scope: Scope::default(),
+        };
 
         assert_eq!(MemberIdentity::from_uri(&member.to_string()), Ok(member));
         assert_eq!(ClientIdentity::from_uri(&client.to_string()), Ok(client));
+    }
+
+    #[test]
+    fn scope_follows_the_role_in_a_client_uri() {
+        let scope = "owner=neutron&kinds=bridges,vlanLinks&gatewayBridges=gw&vids=100-199,300";
+        let uri = format!("sluice://{CLUSTER}/client/a?role=provisioner&{scope}");
+
+        let client = ClientIdentity::from_uri(&uri).unwrap();
+
+        assert_eq!(client.scope.terms().join("&"), scope);
+        assert_eq!(client.to_string(), uri);
     }
 
     #[test]
@@ -358,6 +380,10 @@ mod tests {
             format!("sluice://{CLUSTER}/client/a"),
             format!("sluice://{CLUSTER}/client/?role=viewer"),
             format!("sluice://{CLUSTER}/client/a?role=Admin"),
+            format!("sluice://{CLUSTER}/client/a?role=admin&vids=7"),
+            format!("sluice://{CLUSTER}/client/a?role=provisioner&vids=7&vids=1-4094"),
+            format!("sluice://{CLUSTER}/client/a?role=provisioner&vids=all"),
+            format!("sluice://{CLUSTER}/client/a?role=provisioner&hosts=h"),
             format!("sluice://{CLUSTER}/client/a?role=admin&role=viewer"),
             format!("sluice://{CLUSTER}/client/a?role=viewer?role=admin"),
             format!("sluice://{CLUSTER}/client/local:root?role=admin"),

@@ -36,7 +36,7 @@ mod tests;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use bridge_model::replicated::{ApiRole, WallTime};
+use bridge_model::replicated::{ApiRole, Scope, WallTime};
 use time::OffsetDateTime;
 
 /// Reads the wall clock.
@@ -51,12 +51,19 @@ pub struct Caller {
     pub role: ApiRole,
     /// The caller's address, or `None` on the local socket.
     pub remote: Option<SocketAddr>,
+    /// The owner and limits of the caller's credential.
+    pub scope: Scope,
 }
 
 impl Caller {
+    /// Returns a caller without an address, an owner or limits.
+    pub fn new(name: impl Into<String>, role: ApiRole) -> Self {
+        Self { name: name.into(), role, remote: None, scope: Scope::default() }
+    }
+
     /// Returns a caller on the local socket. Any user that the file permissions admit is an administrator.
     pub fn local(user: &str) -> Self {
-        Self { name: format!("local:{user}"), role: ApiRole::Admin, remote: None }
+        Self::new(format!("local:{user}"), ApiRole::Admin)
     }
 
     /// Whether the caller is root on the local socket.

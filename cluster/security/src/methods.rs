@@ -240,6 +240,8 @@ macro_rules! method_table {
                 v1::RotateCaResponse;
             };
 
+            "/sluice.v1.GatewayTokens/ListTokens" => Viewer, Local;
+
             "/grpc.health.v1.Health/Check" => Viewer, Local;
             "/grpc.health.v1.Health/Watch" => Viewer, Local;
             "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo" => Viewer, Local;

@@ -14,7 +14,7 @@ pub fn required_role(path: &str) -> Option<ApiRole> {
 /// Checks that `caller` may call the method with this path, for example `/sluice.v1.GatewayConfig/Apply`.
 ///
 /// # Errors
-/// The caller's role is insufficient, or the method is unknown.
+/// The caller's role is insufficient, its limits rule the method out, or the method is unknown.
 pub fn authorise(path: &str, caller: &Caller) -> Result<(), Failure> {
     let Some(needed) = required_role(path) else {
         let message = format!("no role of this API may call {path}: it knows no such method");
@@ -22,7 +22,16 @@ pub fn authorise(path: &str, caller: &Caller) -> Result<(), Failure> {
             .with("role", &caller.role)
             .with("needed", &"none"));
     };
-    require_role(path, needed, caller)
+    require_role(path, needed, caller)?;
+    // The state machine applies the limits to changes of the site. Flushing MACs or clearing counters would bypass it.
+    let is_checked = needed == ApiRole::Viewer || path.starts_with("/sluice.v1.GatewayConfig/");
+    if is_checked || !caller.scope.is_limited() {
+        return Ok(());
+    }
+    let Caller { name, scope, .. } = caller;
+    let message =
+        format!("{name} is limited ({scope}), and {path} needs a credential without limits");
+    Err(Failure::new(ErrorReason::RoleInsufficient, message).with("scope", scope))
 }
 
 /// Checks the caller's role for an operation that is not in the table, such as a REST request.
@@ -51,7 +60,7 @@ mod tests {
     use crate::methods::tests::{described, public_methods};
 
     fn caller(role: ApiRole) -> Caller {
-        Caller { name: "somebody".into(), role, remote: None }
+        Caller::new("somebody", role)
     }
 
     #[test]
@@ -63,6 +72,17 @@ mod tests {
                 assert_eq!(allowed.is_ok(), role >= required_role(&path).unwrap(), "{role} {path}");
             }
         }
+    }
+
+    #[test]
+    fn limited_credential_may_only_read_and_change_the_site() {
+        let mut limited = caller(Provisioner);
+        limited.scope.vids = Some(bridge_model::topology::VlanSet::all());
+        let allowed = |method: &str| authorise(&format!("/sluice.v1.{method}"), &limited).is_ok();
+
+        assert!(["GatewayConfig/BatchChange", "GatewayState/ListMacs"].into_iter().all(allowed));
+        let others = ["GatewayState/FlushMacs", "GatewayState/DeleteMac", "GatewayConfig/Reload"];
+        assert!(!others.into_iter().any(allowed));
     }
 
     #[test]

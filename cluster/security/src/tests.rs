@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bridge_model::replicated::{
-    ApiRole, ClusterId, NodeId, Purpose, Replicated, Token, Tokens, WallTime,
+    ApiRole, ClusterId, NodeId, Purpose, Replicated, Scope, Token, Tokens, WallTime,
 };
 use futures_util::StreamExt as _;
 use rustls::crypto::ring;
@@ -99,7 +99,12 @@ impl Site {
     }
 
     fn client_of(&self, name: &str, role: ApiRole, at: WallTime) -> Issued {
-        let identity = ClientIdentity { cluster: self.cluster, name: name.into(), role };
+        let identity = ClientIdentity {
+            cluster: self.cluster,
+            name: name.into(),
+            role,
+            scope: Scope::default(),
+        };
         self.client.issue_client(&identity, YEAR, at).unwrap()
     }
 

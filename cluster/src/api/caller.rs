@@ -8,6 +8,7 @@ use cluster_security::audit::{Audit, Audited, Entry};
 use cluster_security::{Caller, roles};
 use prost::Message;
 use proto::failure::Failure;
+use proto::field;
 use proto::v1::ErrorReason;
 use tonic::{Extensions, Status};
 
@@ -43,7 +44,24 @@ fn author(caller: &Caller, member: &Name) -> Author {
         Some(remote) => format!("{member} {remote}"),
         None => member.to_string(),
     };
-    Author { name: caller.name.clone(), origin }
+    Author { scope: caller.scope.clone(), ..Author::new(&caller.name, origin) }
+}
+
+/// Adds the `owner` and `force` of a request to its author. A credential that has an owner cannot name another.
+pub(super) fn acting_as(mut author: Author, owner: &str, force: bool) -> Result<Author, Failure> {
+    if let Some(named) = field::optional_name("owner", owner)? {
+        let own = author.scope.owner.get_or_insert_with(|| named.clone());
+        if *own != named {
+            let message = format!(
+                "the credential of {} has the owner {own}, so it cannot act as {named}: name no owner",
+                author.name
+            );
+            return Err(
+                Failure::new(ErrorReason::RoleInsufficient, message).with("scope", &author.scope)
+            );
+        }
+    }
+    Ok(Author { force, ..author })
 }
 
 impl AccessControl {

@@ -28,6 +28,7 @@ mod readiness;
 mod relay;
 mod rest;
 mod server;
+mod tokens;
 mod vlan_faults;
 mod web;
 mod wire;
@@ -35,6 +36,7 @@ mod wire;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bridge_model::replicated::Replicated;
 use bridge_model::topology::{LinkKey, ObjectRef, Topology};
 use bridge_model::types::{Name, Revision};
 use failover::readiness::HostLinks;
@@ -44,7 +46,7 @@ use proto::v1;
 pub use admin::ClusterService;
 pub use authority::AuthorityFilter;
 pub use backend::Backend;
-pub use config::{ConfigService, StreamPermit, exceeded, read_whole, truncated};
+pub use config::{ConfigService, Replacing, StreamPermit, exceeded, read_whole, truncated};
 pub use failures::{not_found, site as site_mistakes};
 pub use health::{MemberRefusal, health};
 pub use page::page;
@@ -70,6 +72,12 @@ pub trait LocalHost: std::fmt::Debug + Send + Sync + 'static {
     /// loaded then causes a refusal (`SITE_FILE_CHANGED`).
     async fn check(&self, site: Arc<Topology>, overwrites: bool) -> Result<Vec<String>, Failure>;
 
+    /// Like [`Self::check`], for a change of only the author's own objects. An edit of the site file cannot concern
+    /// those, so it causes no refusal.
+    async fn check_owned(&self, site: Arc<Topology>) -> Result<Vec<String>, Failure> {
+        self.check(site, true).await
+    }
+
     /// Checks that this host can run the site of a snapshot. A backup is exempt from checks that were introduced after
     /// it was taken.
     async fn check_restored(&self, site: Arc<Topology>) -> Result<(), Failure> {
@@ -80,12 +88,16 @@ pub trait LocalHost: std::fmt::Debug + Send + Sync + 'static {
     /// comments.
     fn offer_text(&self, site: &Topology, text: String);
 
+    /// Reports that `site` results from loading this text of the site file. If that site takes effect, the text no
+    /// longer counts as an edit.
+    fn offer_loaded_file(&self, _site: &Topology, _text: String) {}
+
     /// Waits until all workers of this host run `revision` or a newer one. Returns false if `limit` expires first.
     async fn programmed(&self, revision: Revision, limit: Duration) -> bool;
 
-    /// Reads and parses the site file, and returns the site and its text. Refuses a file that looks accidentally
-    /// damaged and would destroy part of `current`.
-    async fn site_file(&self, current: Arc<Topology>) -> Result<(Topology, String), Failure>;
+    /// Reads and parses the site file, and returns its objects without an owner, and its text. Refuses a file that
+    /// looks accidentally damaged and would destroy part of the `current` site.
+    async fn site_file(&self, current: Arc<Replicated>) -> Result<(Topology, String), Failure>;
 
     /// Reports that the site file was readable, but its site was refused.
     fn site_file_refused(&self, _why: &Failure) {}

@@ -185,6 +185,8 @@ async fn apply(State(services): State<Services>, request: HttpRequest) -> Handle
             request_id: query.text("requestId"),
             confirm_timeout: query.duration("confirmTimeout")?,
             allow_empty: query.flag("allowEmpty")?,
+            owner: query.text("owner"),
+            force: query.flag("force")?,
         }
     } else {
         body(&bytes)?
@@ -237,7 +239,6 @@ async fn cluster_overview(State(services): State<Services>, parts: Parts) -> Han
 
 /// Returns the protobuf `ResourceKind` number of a collection.
 fn kind(collection: &str) -> Result<i32, Status> {
-    use v1::ResourceKind as R;
     let kind = Kind::from_collection(collection).ok_or_else(|| {
         let known: Vec<_> = Kind::ALL.iter().map(|kind| kind.collection()).collect();
         let known = known.join(", ");
@@ -246,19 +247,7 @@ fn kind(collection: &str) -> Result<i32, Status> {
             Quoted(collection)
         ))
     })?;
-    Ok(i32::from(match kind {
-        Kind::Host => R::Host,
-        Kind::Bridge => R::Bridge,
-        Kind::GatewayBridge => R::GatewayBridge,
-        Kind::Lag => R::Lag,
-        Kind::Trunk => R::Trunk,
-        Kind::VlanLink => R::VlanLink,
-        Kind::AccessPort => R::AccessPort,
-        Kind::StaticMac => R::StaticMac,
-        Kind::TunnelZone => R::TunnelZone,
-        Kind::Tunnel => R::Tunnel,
-        Kind::Failover => R::Failover,
-    }))
+    Ok(proto::resource::resource_kind(kind).into())
 }
 
 async fn list(
@@ -274,6 +263,7 @@ async fn list(
         label_selector: query.text("labelSelector"),
         filter: query.text("filter"),
         brief_status: query.flag("briefStatus")?,
+        owner: query.text("owner"),
     };
     query.end()?;
     message(&services.config.list_resources(service_request(&parts, request)).await?)
@@ -325,6 +315,8 @@ async fn create(
         resource: Some(resource),
         request_id: query.text("requestId"),
         validate_only: query.flag("validateOnly")?,
+        owner: query.text("owner"),
+        force: query.flag("force")?,
     };
     query.end()?;
     let is_done = !request.validate_only;
@@ -359,6 +351,8 @@ async fn update(
         allow_missing: query.flag("allowMissing")?,
         request_id: query.text("requestId"),
         validate_only: query.flag("validateOnly")?,
+        owner: query.text("owner"),
+        force: query.flag("force")?,
     };
     query.end()?;
     message(&services.config.update_resource(service_request(&parts, request)).await?)
@@ -377,6 +371,8 @@ async fn remove(
         allow_missing: query.flag("allowMissing")?,
         request_id: query.text("requestId"),
         validate_only: query.flag("validateOnly")?,
+        owner: query.text("owner"),
+        force: query.flag("force")?,
     };
     query.end()?;
     message(&services.config.delete_resource(service_request(&parts, request)).await?)
@@ -391,6 +387,7 @@ async fn watch(State(services): State<Services>, parts: Parts) -> HandlerResult 
         start_revision: query.number("startRevision")?,
         kinds: kinds.iter().map(|collection| kind(collection)).collect::<Result<_, _>>()?,
         progress: query.duration("progress")?,
+        owner: query.text("owner"),
     };
     query.end()?;
     let accept = parts.headers.get(ACCEPT).and_then(|accept| accept.to_str().ok());

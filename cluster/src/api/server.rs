@@ -22,6 +22,7 @@ use proto::v1::gateway_cluster_server::GatewayClusterServer;
 use proto::v1::gateway_config_server::GatewayConfigServer;
 use proto::v1::gateway_credentials_server::GatewayCredentialsServer;
 use proto::v1::gateway_readiness_server::GatewayReadinessServer;
+use proto::v1::gateway_tokens_server::GatewayTokensServer;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
@@ -37,6 +38,7 @@ use tower::Layer as _;
 
 use super::credentials::CredentialsService;
 use super::readiness::ReadinessService;
+use super::tokens::TokensService;
 use super::{
     Backend, ClusterService, ConfigService, LocalHost, Relay, authority, front, relay, rest, web,
 };
@@ -150,6 +152,7 @@ impl Api {
             "sluice.v1.GatewayCluster",
             "sluice.v1.GatewayCredentials",
             "sluice.v1.GatewayReadiness",
+            "sluice.v1.GatewayTokens",
         ];
         let names: Arc<[String]> =
             names.iter().chain(extra_names).map(|name| (*name).to_owned()).collect();
@@ -171,6 +174,7 @@ impl Api {
             GatewayClusterServer::new(cluster.clone()),
             GatewayCredentialsServer::new(credentials),
             GatewayReadinessServer::new(ReadinessService::new(config.clone())),
+            GatewayTokensServer::new(TokensService(Arc::clone(&backend))),
             health_service,
             reflection().build_v1().map_err(invalid)?,
             reflection().build_v1alpha().map_err(invalid)?,

@@ -266,7 +266,7 @@ impl LocalHost for FakeHost {
         self.applied.fetch_max(revision.0, Ordering::Relaxed);
         true
     }
-    async fn site_file(&self, _: Arc<Topology>) -> Result<(Topology, String), Failure> {
+    async fn site_file(&self, _: Arc<Replicated>) -> Result<(Topology, String), Failure> {
         let missing = || Failure::new(ErrorReason::SiteFileMissing, "no file");
         self.file.lock().clone().ok_or_else(missing)
     }

@@ -8,6 +8,7 @@ mod listing;
 mod metadata;
 mod objects;
 mod openapi;
+mod owners;
 mod readiness;
 mod rest;
 mod watching;

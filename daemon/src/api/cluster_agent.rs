@@ -13,7 +13,7 @@ use bridge_model::preflight::capacity;
 use bridge_model::replicated::{
     Action, Author, Change, Edit, LogVersion, Preconditions, Replicated, WallTime,
 };
-use bridge_model::topology::RedundancyMode;
+use bridge_model::topology::{Prune, RedundancyMode};
 use bridge_model::types::{Name, Revision};
 use cluster::api::{MemberRefusal, still_waiting};
 use cluster::host::{
@@ -34,7 +34,7 @@ use wire::probe::Envelope;
 use crate::api::change_notes::check_offline_edit;
 use crate::api::forwarding;
 use crate::api::local_host::{Local, read_site};
-use crate::control::{ControlHandle, ReportedRevision};
+use crate::control::{ControlHandle, ReportedRevision, SiteSource};
 use crate::drivers::failover::LeaseKeeper;
 use crate::state::{ClusterView, Shared};
 
@@ -273,13 +273,15 @@ impl Agent {
         } else {
             Arc::clone(state)
         };
-        let checked = read_site(self.local.files(), &state.topology).and_then(|(site, text)| {
+        let checked = read_site(self.local.files(), &state).and_then(|(unowned, text)| {
+            let (_, owned) = state.topology.split(None);
+            let site = owned.merge(&unowned, Prune::Keep);
             capacity::check(&state.topology, &site)
                 .map_err(|excess| cluster::api::exceeded(&excess))?;
             check_offline_edit(&state.topology, &site)?;
-            Ok((site, text))
+            Ok((unowned, site, text))
         });
-        let (site, text) = match checked {
+        let (unowned, site, text) = match checked {
             Ok(read) => read,
             Err(failure) if failure.reason == ErrorReason::SiteFileMissing => return false,
             Err(failure) => {
@@ -287,19 +289,22 @@ impl Agent {
                 return false;
             }
         };
-        if !is_alone || site == *state.topology {
+        let is_same = site == *state.topology;
+        // Even a file that changes nothing is an edit if it lacks the objects that have owners.
+        if is_alone && !is_same || is_same && site.has_owners() {
+            self.local.expect_site(&site, SiteSource::File(text.into()));
+        }
+        if !is_alone || is_same {
             return false;
         }
-        cluster::api::LocalHost::offer_text(&*self.local, &site, text);
         // The edit's base revision is unknown. Assume the last copy written, so that later revisions are not undone.
         let preconditions = Preconditions {
             revision: self.local.files().last_revision(),
             ..Preconditions::default()
         };
-        let edits = vec![Edit::Replace(Box::new(site))];
+        let edits = vec![Edit::Replace(Box::new(unowned))];
         let change = Change { edits, preconditions, confirm_timeout: None };
-        let author =
-            Author { name: "site file".to_owned(), origin: self.shared.host.name.to_string() };
+        let author = Author::new("site file", self.shared.host.name.as_str());
         match self.cluster.propose(Action::Change(change), author, None).await {
             Ok(_) => true,
             Err(failure) => {

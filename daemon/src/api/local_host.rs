@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bridge_model::preflight::truncation::{Baseline, Tolerance};
+use bridge_model::preflight::truncation::Tolerance;
+use bridge_model::replicated::{Author, Replicated};
 use bridge_model::topology::{LinkKey, ObjectRef, Topology};
 use bridge_model::types::{Name, Revision};
-use cluster::api::LocalHost;
+use cluster::api::{LocalHost, Replacing};
 use failover::readiness::HostLinks;
 use parking_lot::Mutex;
 use proto::failure::Failure;
@@ -15,8 +16,7 @@ use proto::v1::ErrorReason;
 
 use crate::api::service::condition;
 use crate::api::{change_notes, forwarding};
-use crate::control::ControlHandle;
-use crate::control::errors;
+use crate::control::{ControlHandle, EditCheck, SiteSource, errors};
 use crate::drivers::failover::LeaseKeeper;
 use crate::drivers::site_store::SiteStore;
 use crate::state::Shared;
@@ -28,7 +28,7 @@ use crate::status;
 #[derive(Debug)]
 struct SiteText {
     site: Topology,
-    text: String,
+    text: SiteSource,
     /// Failed lookups left before this entry is dropped. Bounded because each comparison may walk the whole site.
     misses_left: u8,
 }
@@ -58,10 +58,14 @@ impl Local {
     }
 
     /// Returns the source text of `site`, if it was recently submitted as text.
-    pub fn text_of(&self, site: &Topology) -> Option<String> {
+    pub fn text_of(&self, site: &Topology) -> Option<SiteSource> {
         let mut offered = self.offered.lock();
         let written = offered.as_mut()?;
-        if written.site == *site {
+        if written.text.is_source_of(&written.site, site) {
+            if matches!(written.text, SiteSource::File(_)) {
+                // A file is recorded as loaded only once: an export may replace it afterwards.
+                return offered.take().map(|written| written.text);
+            }
             written.misses_left = 0;
             return Some(written.text.clone());
         }
@@ -70,6 +74,30 @@ impl Local {
             None => *offered = None,
         }
         None
+    }
+
+    /// Keeps `text` for the revision that brings `site`.
+    pub fn expect_site(&self, site: &Topology, text: SiteSource) {
+        *self.offered.lock() = Some(SiteText { site: site.clone(), text, misses_left: MAX_MISSES });
+    }
+
+    /// Passes `text` to the site file thread if `site` is already running. Returns whether it is.
+    fn adopt_if_running(&self, site: &Topology, text: &SiteSource) -> bool {
+        let running = Arc::clone(&self.shared.site().topology);
+        let is_running = text.is_source_of(site, &running);
+        if is_running {
+            self.control.same_site(running, text.clone());
+        }
+        is_running
+    }
+
+    async fn check_site(
+        &self,
+        site: Arc<Topology>,
+        edits: EditCheck,
+    ) -> Result<Vec<String>, Failure> {
+        let notes = self.control.check(Arc::clone(&site), edits).await?;
+        change_notes::notes(&self.shared, &site, notes)
     }
 
     pub fn files(&self) -> &SiteStore {
@@ -82,36 +110,53 @@ impl Local {
     }
 }
 
-/// Reads and parses the site file.
+/// Reads and parses the site file. Returns its objects without an owner, and its text.
 ///
 /// # Errors
-/// The file is unreadable or invalid, or looks like an accident that would destroy part of `current`.
-pub fn read_site(files: &SiteStore, current: &Topology) -> Result<(Topology, String), Failure> {
+/// The file is unreadable or invalid, looks like an accident that would destroy part of the site, or changes an object
+/// that has an owner.
+pub fn read_site(files: &SiteStore, state: &Replicated) -> Result<(Topology, String), Failure> {
     let text = files.read().map_err(|error| errors::read(&error))?;
-    let last = files.document_before(&text);
-    let baseline =
-        Baseline { site: current, last_document: last.as_deref(), tolerance: Tolerance::OneObject };
-    let site = cluster::api::read_whole(&files.path().display().to_string(), &text, &baseline)?;
+    let (path, last) = (files.path().display().to_string(), files.document_before(&text));
+    let (last_document, tolerance) = (last.as_deref(), Tolerance::OneObject);
+    let how = Replacing { state, author: &Author::default(), last_document, tolerance };
+    let site = cluster::api::read_whole(&path, &text, &how)?;
+    if let Some((object, owner)) = site.owned().next() {
+        let message = format!(
+            "{path}: {object} belongs to the owner {owner}, so the site file cannot change it: remove its \
+             line, which leaves the object as it is, and use `sluice apply --owner {owner}`"
+        );
+        return Err(Failure::new(ErrorReason::SiteInvalid, message).with("object", object));
+    }
     Ok((site, text))
 }
 
 #[tonic::async_trait]
 impl LocalHost for Local {
     async fn check(&self, site: Arc<Topology>, overwrites: bool) -> Result<Vec<String>, Failure> {
-        let notes = self.control.check(Arc::clone(&site), overwrites).await?;
-        change_notes::notes(&self.shared, &site, notes)
+        let edits = if overwrites { EditCheck::UnlessRefused } else { EditCheck::Always };
+        self.check_site(site, edits).await
+    }
+
+    async fn check_owned(&self, site: Arc<Topology>) -> Result<Vec<String>, Failure> {
+        self.check_site(site, EditCheck::Skip).await
     }
 
     async fn check_restored(&self, site: Arc<Topology>) -> Result<(), Failure> {
-        self.control.check(site, true).await.map(drop)
+        self.control.check(site, EditCheck::UnlessRefused).await.map(drop)
     }
 
     fn offer_text(&self, site: &Topology, text: String) {
-        let running = Arc::clone(&self.shared.site().topology);
-        if *running == *site {
-            self.control.same_site(running, text.clone());
+        let text = SiteSource::Applied(text.into());
+        self.adopt_if_running(site, &text);
+        self.expect_site(site, text);
+    }
+
+    fn offer_loaded_file(&self, site: &Topology, text: String) {
+        let text = SiteSource::File(text.into());
+        if !self.adopt_if_running(site, &text) {
+            self.expect_site(site, text);
         }
-        *self.offered.lock() = Some(SiteText { site: site.clone(), text, misses_left: MAX_MISSES });
     }
 
     async fn programmed(&self, revision: Revision, limit: Duration) -> bool {
@@ -120,7 +165,7 @@ impl LocalHost for Local {
         tokio::time::timeout(limit, reached).await.is_ok_and(|reached| reached.is_ok())
     }
 
-    async fn site_file(&self, current: Arc<Topology>) -> Result<(Topology, String), Failure> {
+    async fn site_file(&self, current: Arc<Replicated>) -> Result<(Topology, String), Failure> {
         let files = self.files.clone();
         // Parsing a large file is slow and must not block other requests.
         let read = tokio::task::spawn_blocking(move || read_site(&files, &current));
@@ -128,11 +173,14 @@ impl LocalHost for Local {
             read.await.map_err(|error| Failure::new(ErrorReason::Internal, error.to_string()));
         let read = read.flatten();
         match &read {
-            Ok((site, text)) => self.offer_text(site, text.clone()),
+            // A file that changes nothing needs no leader to be accepted.
+            Ok((site, text)) if *site == *self.shared.site().topology => {
+                self.offer_loaded_file(site, text.clone());
+            }
             Err(failure) if failure.reason != ErrorReason::SiteFileMissing => {
                 self.site_file_refused(failure);
             }
-            Err(_) => {}
+            Ok(_) | Err(_) => {}
         }
         read
     }

@@ -13,7 +13,7 @@ use proto::failure::Failure;
 use protocols::loop_detect::entering;
 
 use super::compiler::{Job, Prepared};
-use super::{Control, peers};
+use super::{Control, SiteSource, peers};
 use crate::drivers::protocols::Facts;
 use crate::state::events::{self, Cause, EventType, Publication};
 use crate::state::{SiteView, ports};
@@ -35,7 +35,7 @@ impl Control {
         &mut self,
         (cluster, revision): (ClusterId, Revision),
         site: &Arc<Topology>,
-        text: Option<&str>,
+        text: Option<&SiteSource>,
     ) -> Result<(), Failure> {
         self.publisher.follow_cluster(cluster);
         let (began, running) = (self.shared.now(), self.shared.site());

@@ -13,7 +13,7 @@ use proto::failure::Failure;
 use protocols::lacp::Hold;
 use tokio::sync::oneshot;
 
-use super::{ReportedRevision, errors};
+use super::{EditCheck, ReportedRevision, SiteSource, errors};
 
 /// Capacity of the command queue. Senders normally await their replies, so it holds only a few.
 pub(super) const QUEUE_LEN: usize = 64;
@@ -27,8 +27,7 @@ pub(super) enum Command {
     Check {
         /// The proposed site.
         site: Arc<Topology>,
-        /// Whether this is a complete site, which may replace an unusable site file.
-        whole: bool,
+        edits: EditCheck,
         /// Receives the compiler's notes.
         reply: Reply<Vec<String>>,
     },
@@ -41,7 +40,7 @@ pub(super) enum Command {
     /// The site file could not be loaded.
     FileRefused(String),
     /// Reports that a loaded site document is identical to the running site, so it creates no revision.
-    SameSite(Arc<Topology>, String),
+    SameSite(Arc<Topology>, SiteSource),
     /// Flush learned MACs.
     Flush { scope: Scope, reply: Reply<Flushed> },
     /// Report what `SetInterfaces` would change.
@@ -61,8 +60,8 @@ pub(super) enum Command {
 pub(super) struct Install {
     /// The site, with its revision and history.
     pub(super) state: Arc<Replicated>,
-    /// The author's text, if a complete site was submitted. It becomes the site file.
-    pub(super) text: Option<String>,
+    /// The author's text, if a complete site was submitted.
+    pub(super) text: Option<SiteSource>,
     /// Receives the result once the revision is published or refused.
     pub(super) reply: Reply<()>,
 }
@@ -107,8 +106,12 @@ impl ControlHandle {
     ///
     /// # Errors
     /// This host cannot run the site, or the site file holds an edit that has not been loaded.
-    pub async fn check(&self, site: Arc<Topology>, whole: bool) -> Result<Vec<String>, Failure> {
-        self.request(|reply| Command::Check { site, whole, reply }).await
+    pub async fn check(
+        &self,
+        site: Arc<Topology>,
+        edits: EditCheck,
+    ) -> Result<Vec<String>, Failure> {
+        self.request(|reply| Command::Check { site, edits, reply }).await
     }
 
     /// Publishes a revision without waiting for the workers. [`Shared::programmed`](crate::state::Shared::programmed)
@@ -119,7 +122,7 @@ impl ControlHandle {
     pub async fn install(
         &self,
         state: Arc<Replicated>,
-        text: Option<String>,
+        text: Option<SiteSource>,
     ) -> Result<(), Failure> {
         self.request(|reply| Command::Install(Install { state, text, reply })).await
     }
@@ -143,7 +146,7 @@ impl ControlHandle {
     }
 
     /// Reports that a document identical to the running site was loaded. It may repair the site file.
-    pub fn same_site(&self, site: Arc<Topology>, text: String) {
+    pub fn same_site(&self, site: Arc<Topology>, text: SiteSource) {
         // If the queue is full, the site file's condition stays until the next reload.
         let _ = self.send(Command::SameSite(site, text));
     }

@@ -57,6 +57,7 @@ pub use self::reuse::ReportedRevision;
 use self::reuse::Reuse;
 use self::shared_lags::SharedLags;
 use self::site_file::SiteFileDriver;
+pub use self::site_file::{EditCheck, SiteSource};
 use self::trunk_probes::TrunkProbes;
 use crate::drivers::dpdk_log::DpdkLog;
 use crate::drivers::failover::LeaseKeeper;
@@ -210,9 +211,9 @@ impl Control {
     fn command(&mut self, command: Command) {
         let now = self.shared.now();
         match command {
-            Command::Check { site, whole, reply } => {
+            Command::Check { site, edits, reply } => {
                 let verdict = self.check(&site);
-                self.site_file.protect_edit(site, whole, verdict, reply);
+                self.site_file.protect_edit(site, edits, verdict, reply);
             }
             Command::Install(Install { state, text, reply }) => {
                 let first = self.first_leases();
@@ -220,7 +221,7 @@ impl Control {
                 if is_new {
                     self.view.leases = first;
                 }
-                let installed = self.install_state(&state, text.as_deref());
+                let installed = self.install_state(&state, text.as_ref());
                 if is_new {
                     // An unchanged site is not recompiled by the install, so publish the new leases here.
                     self.republish(&[]);
@@ -232,7 +233,9 @@ impl Control {
             Command::FileRefused(why) => self.site_file.record_refused(why),
             Command::SameSite(site, text) => {
                 // Before the first revision, the running site comes from the file and is not committed.
-                if self.publisher.has_cluster() && *self.shared.site().topology == *site {
+                if self.publisher.has_cluster()
+                    && text.is_source_of(&site, &self.shared.site().topology)
+                {
                     self.site_file.adopt(text);
                 }
             }

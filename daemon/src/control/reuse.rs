@@ -95,7 +95,7 @@ impl Control {
     pub(super) fn install_state(
         &mut self,
         state: &Replicated,
-        text: Option<&str>,
+        text: Option<&super::SiteSource>,
     ) -> Result<(), Failure> {
         let running = self.set_ledger(self.reuse.ledger.after(&self.view.host, state));
         let installed = self.install((state.cluster, state.revision), &state.topology, text);

@@ -2,6 +2,7 @@
 
 mod copier;
 mod driver;
+mod source;
 
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
@@ -14,7 +15,9 @@ use parking_lot::{Mutex, MutexGuard};
 use proto::failure::Failure;
 
 use self::copier::Copier;
+pub use self::driver::EditCheck;
 pub(super) use self::driver::SiteFileDriver;
+pub use self::source::SiteSource;
 use crate::drivers::site_store::{Fingerprint, SiteStore, Stamp};
 use crate::state::{FileState, Shared, SiteView};
 
@@ -36,13 +39,13 @@ struct DueCopy {
     site: Arc<Topology>,
     revision: Revision,
     /// The author's text, if the site was submitted as text.
-    text: Option<Arc<str>>,
+    text: Option<SiteSource>,
     since: Duration,
 }
 
 impl DueCopy {
     fn make(&self, copier: &mut Copier) {
-        copier.copy(&self.site, self.revision, self.text.as_deref());
+        copier.copy(&self.site, self.revision, self.text.as_ref());
     }
 }
 
@@ -94,13 +97,13 @@ impl SiteFile {
 
     /// Schedules `revision` as the next copy, replacing any pending one. The Raft log has every revision, so the file
     /// may skip some.
-    fn schedule(&mut self, site: &Arc<Topology>, revision: Revision, text: Option<&str>) {
+    fn schedule(&mut self, site: &Arc<Topology>, revision: Revision, text: Option<SiteSource>) {
         // Write a pending copy that has source text instead of skipping it: the text may be an edit of the site file,
         // which must be recorded as loaded before it is overwritten.
         if let Some(due) = self.due.take_if(|due| due.text.is_some()) {
             self.start_writer(due);
         }
-        let (text, since) = (text.map(Arc::from), self.shared.now());
+        let since = self.shared.now();
         self.due = Some(DueCopy { site: Arc::clone(site), revision, text, since });
     }
 
@@ -140,9 +143,9 @@ impl SiteFile {
         }
     }
 
-    /// Accepts the site file if it matches the running site. If the file was refused, replaces it with `text`, a
-    /// document equal to the running site.
-    fn adopt(&mut self, running: &SiteView, text: &str) {
+    /// Accepts the site file if it matches the running site. If the file was refused, replaces it with `text`, the
+    /// source of the running site.
+    fn adopt(&mut self, running: &SiteView, text: &SiteSource) {
         self.copier().adopt(running, text);
     }
 

@@ -28,6 +28,7 @@ mod metadata;
 mod metrics;
 mod node_reload;
 mod overlay;
+mod owners;
 mod packets;
 mod protocols;
 mod restart;

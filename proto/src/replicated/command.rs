@@ -5,9 +5,10 @@ use bridge_model::replicated::{
 };
 use bridge_model::types::Revision;
 
+use super::record::scoped_author;
 use super::{
-    Read, author, change, decode_assignment, fixed_bytes, member, ms, newer, readable, required,
-    rotation, site, token,
+    Read, change, decode_assignment, fixed_bytes, member, ms, newer, readable, required, rotation,
+    site, token,
 };
 use crate::cluster;
 use crate::cluster::command::Action as Wire;
@@ -16,7 +17,7 @@ use crate::field::{bad, optional_name};
 impl From<&Command> for cluster::Command {
     fn from(command: &Command) -> Self {
         Self {
-            version: command.action.log_version().get(),
+            version: command.log_version().get(),
             at_ms: ms(command.at),
             author: Some((&command.author).into()),
             request: command.request.as_ref().map(Into::into),
@@ -98,7 +99,7 @@ pub fn command(path: &str, message: &cluster::Command) -> Read<Command> {
     };
     Ok(Command {
         at: WallTime(message.at_ms),
-        author: author(message.author.as_ref()),
+        author: scoped_author(&at("author"), message.author.as_ref())?,
         request: match &message.request {
             None => None,
             Some(request) => Some(request_id(&at("request"), request)?),

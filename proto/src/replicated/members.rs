@@ -4,7 +4,7 @@ use bridge_model::replicated::{
     ApiRole, Member, MemberRole, NodeId, Purpose, Token, TokenDigest, WallTime,
 };
 
-use super::{Read, VERSION, fixed_bytes, ms, newer};
+use super::{Read, VERSION, fixed_bytes, ms, newer, scope, scope_message};
 use crate::cluster;
 use crate::cluster::token::Purpose as Wire;
 use crate::failure::BadField;
@@ -104,6 +104,7 @@ impl From<&Token> for cluster::Token {
             name: token.name.clone(),
             expire_ms: ms(token.expires),
             purpose: Some(purpose),
+            scope: scope_message(&token.scope),
         }
     }
 }
@@ -124,5 +125,6 @@ pub fn token(path: &str, token: &cluster::Token) -> Read<Token> {
         name: token.name.clone(),
         purpose,
         expires: WallTime(token.expire_ms),
+        scope: scope(&at("scope"), token.scope.as_ref())?,
     })
 }

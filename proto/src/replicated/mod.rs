@@ -14,6 +14,7 @@ mod members;
 mod record;
 mod refusal;
 mod rotation;
+mod scope;
 mod state;
 
 use prost::Message as _;
@@ -26,6 +27,7 @@ pub use command::command;
 pub use failure::failure;
 pub use members::{api_role, api_role_number, member, member_role, member_role_number, token};
 pub use record::{author, record, revision_record, timestamp};
+pub use scope::{scope, scope_message};
 pub use state::{site, state};
 
 use bridge_model::replicated::{Command, LogVersion, Replicated, WallTime};

@@ -3,7 +3,7 @@
 use bridge_model::replicated::{Author, Cause, Object, ObjectChange, Record, WallTime};
 use bridge_model::types::Revision;
 
-use super::{Read, each, ms, optional_text};
+use super::{Read, each, ms, optional_text, scope, scope_message};
 use crate::cluster;
 use crate::cluster::record::Cause as Wire;
 use crate::failure::BadField;
@@ -13,17 +13,27 @@ use crate::v1;
 
 impl From<&Author> for cluster::Author {
     fn from(author: &Author) -> Self {
-        Self { name: author.name.clone(), origin: author.origin.clone() }
+        Self {
+            name: author.name.clone(),
+            origin: author.origin.clone(),
+            scope: scope_message(&author.scope),
+            force: author.force,
+        }
     }
 }
 
-/// Decodes an author. A missing message yields an author without a name.
+/// Decodes the name and origin of an author. A missing message yields an author without a name.
 pub fn author(author: Option<&cluster::Author>) -> Author {
-    let read = |author: &cluster::Author| Author {
-        name: author.name.clone(),
-        origin: author.origin.clone(),
-    };
-    author.map(read).unwrap_or_default()
+    author.map(|author| Author::new(&author.name, &author.origin)).unwrap_or_default()
+}
+
+/// Decodes an author with its scope.
+pub(super) fn scoped_author(path: &str, message: Option<&cluster::Author>) -> Read<Author> {
+    Ok(Author {
+        scope: scope(&format!("{path}.scope"), message.and_then(|it| it.scope.as_ref()))?,
+        force: message.is_some_and(|it| it.force),
+        ..author(message)
+    })
 }
 
 /// The revision that a cause refers to, if any.
@@ -80,7 +90,7 @@ pub fn record(path: &str, record: &cluster::Record) -> Read<Record> {
     Ok(Record {
         revision: Revision(record.revision),
         at: WallTime(record.at_ms),
-        author: author(record.author.as_ref()),
+        author: scoped_author(&format!("{path}.author"), record.author.as_ref())?,
         request: optional_text(&record.request_id),
         cause,
         objects: each(&format!("{path}.objects"), &record.objects, object_change)?,

@@ -24,6 +24,12 @@ impl From<&Refusal> for Failure {
             Refusal::Missing(object) => {
                 failure(ErrorReason::ResourceNotFound).with("object", object)
             }
+            Refusal::OtherOwner { object, owner } => {
+                failure(ErrorReason::ResourceExists).with("object", object).with("owner", owner)
+            }
+            Refusal::OutOfScope { object, scope } => {
+                failure(ErrorReason::RoleInsufficient).with("object", object).with("scope", scope)
+            }
             Refusal::RequestIdReused(_) | Refusal::RequestRefused(_) => {
                 let description = refusal.to_string();
                 let field = BadField { field: "request_id".to_owned(), description };
@@ -31,6 +37,9 @@ impl From<&Refusal> for Failure {
             }
             Refusal::TrialPending(trial) | Refusal::TrialNotOver(trial) => {
                 failure(ErrorReason::TrialPending).with("revision", &trial.revision)
+            }
+            Refusal::TrialOfOtherOwner(revision) => {
+                failure(ErrorReason::TrialPending).with("revision", revision)
             }
             Refusal::NothingOnTrial(revision) => {
                 failure(ErrorReason::NothingToConfirm).with("revision", revision)

@@ -308,7 +308,7 @@ fn revision_record_has_author_cause_time_and_differences() {
         before: None,
         after: Some(after),
     };
-    let author = Author { name: "ann".into(), origin: "gw-a".into() };
+    let author = Author::new("ann", "gw-a");
     let record = bridge_model::replicated::Record {
         revision: Revision(9),
         at: WallTime(1500),

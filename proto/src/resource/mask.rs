@@ -20,8 +20,8 @@ const PATH: &str = "update_mask";
 
 /// Returns `current` with the fields that `mask` names taken from `update`. Those that `update` does not set are
 /// cleared. A path is a field of the spec (`ageing`) or a nested field (`storm_control.broadcast`), optionally prefixed
-/// by the spec's name (`bridge.ageing`). `description`, `labels` and `labels.KEY` refer to the resource itself, and
-/// need no spec. An empty mask or `*` replaces everything.
+/// by the spec's name (`bridge.ageing`). `description`, `owner`, `labels` and `labels.KEY` refer to the resource
+/// itself, and need no spec. An empty mask or `*` replaces everything.
 pub fn merge(
     current: &v1::Resource,
     update: &v1::Resource,

@@ -1,31 +1,35 @@
-//! The description and labels of a resource.
+//! The description, labels and owner of a resource.
 
 use bridge_model::topology::Metadata;
 
 use crate::failure::BadField;
-use crate::field::bad;
+use crate::field::{bad, optional_name};
 use crate::v1;
 
-/// Validates and returns a resource's description and labels.
+/// Validates and returns a resource's description, labels and owner.
 pub(super) fn read(path: &str, resource: &v1::Resource) -> Result<Metadata, BadField> {
-    let v1::Resource { description, labels, .. } = resource;
+    let v1::Resource { description, labels, owner, .. } = resource;
     Metadata::check_description(description)
         .map_err(|why| bad(&format!("{path}.description"), &why))?;
     Metadata::check_label_count(labels.len())
         .and_then(|()| labels.iter().try_for_each(|(key, value)| Metadata::check_label(key, value)))
         .map_err(|why| bad(&format!("{path}.labels"), &why))?;
-    Ok(Metadata { description: description.clone(), labels: labels.clone() })
+    let owner = optional_name(&format!("{path}.owner"), owner)?;
+    Ok(Metadata { description: description.clone(), labels: labels.clone(), owner })
 }
 
-/// Whether a path of an update mask is `description`, `labels` or `labels.KEY`.
+/// Whether a path of an update mask is `description`, `owner`, `labels` or `labels.KEY`.
 pub(super) fn is_path(path: &str) -> bool {
-    matches!(path, "description" | "labels") || path.starts_with("labels.")
+    matches!(path, "description" | "owner" | "labels") || path.starts_with("labels.")
 }
 
-/// Copies the description or labels that `path` names from `update`. A label that `update` lacks is removed.
+/// Copies the metadata that `path` names from `update`. A label that `update` lacks is removed.
 pub(super) fn merge(merged: &mut v1::Resource, update: &v1::Resource, path: &str) {
     if matches!(path, "description" | "*") {
         merged.description.clone_from(&update.description);
+    }
+    if matches!(path, "owner" | "*") {
+        merged.owner.clone_from(&update.owner);
     }
     if matches!(path, "labels" | "*") {
         merged.labels.clone_from(&update.labels);

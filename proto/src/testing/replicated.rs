@@ -10,9 +10,10 @@ use bridge_model::replicated::{
     Action, Answer, AnsweredRequest, ApiRole, Author, CaId, CaState, Cause, Change, Changed,
     ClusterId, Command, Drain, Drill, Edit, Etag, History, LogVersion, Member, MemberRole, Members,
     NodeId, ObjectChange, Outcome, PendingConfirm, Preconditions, Presence, Purpose, Record,
-    Replacement, Replicated, RequestId, Requests, Rotation, RotationPhase, RotationStep, Stamp,
-    Token, TokenDigest, Tokens, WallTime,
+    Replacement, Replicated, RequestId, Requests, Rotation, RotationPhase, RotationStep, Scope,
+    Stamp, Token, TokenDigest, Tokens, WallTime,
 };
+use bridge_model::topology::Kind;
 use bridge_model::types::{Revision, VlanId};
 use proptest::collection::{btree_map, btree_set, vec};
 use proptest::option;
@@ -33,8 +34,24 @@ fn id() -> impl Strategy<Value = NodeId> {
     any::<u64>().prop_map(NodeId)
 }
 
+/// Generates mostly empty scopes, so that most commands keep the log version of their action.
+fn scope() -> BoxedStrategy<Scope> {
+    let vids = select(&["", "7", "100-199,4094"][..]).prop_map(Scope::parse_vids);
+    let set =
+        (option::of(name()), btree_set(select(Kind::ALL), 0..3), btree_set(name(), 0..3), vids)
+            .prop_map(|(owner, kinds, gateway_bridges, vids)| Scope {
+                owner,
+                kinds,
+                gateway_bridges,
+                vids,
+            });
+    prop_oneof![7 => Just(Scope::default()), 1 => set].boxed()
+}
+
 fn author() -> BoxedStrategy<Author> {
-    (text(), text()).prop_map(|(name, origin)| Author { name, origin }).boxed()
+    (text(), text(), scope(), proptest::bool::weighted(0.05))
+        .prop_map(|(name, origin, scope, force)| Author { name, origin, scope, force })
+        .boxed()
 }
 
 fn request() -> impl Strategy<Value = RequestId> {
@@ -70,8 +87,14 @@ fn token() -> BoxedStrategy<Token> {
         member_role().prop_map(Purpose::Join),
         select(roles.to_vec()).prop_map(Purpose::Api),
     ];
-    (digest(), text(), purpose, time())
-        .prop_map(|(digest, name, purpose, expires)| Token { digest, name, purpose, expires })
+    (digest(), text(), purpose, time(), scope())
+        .prop_map(|(digest, name, purpose, expires, scope)| Token {
+            digest,
+            name,
+            purpose,
+            expires,
+            scope,
+        })
         .boxed()
 }
 

@@ -33,7 +33,11 @@ struct Replay {
 impl Replay {
     /// Applies an action as a member would when reading it from its log. Returns the name of the answer.
     fn apply(&mut self, action: Action, request: Option<cluster::Request>) -> String {
-        let author = cluster::Author { name: "alice".to_owned(), origin: "gw-a".to_owned() };
+        let author = cluster::Author {
+            name: "alice".to_owned(),
+            origin: "gw-a".to_owned(),
+            ..Default::default()
+        };
         let (at_ms, author, action) = (self.now_ms, Some(author), Some(action));
         let message = cluster::Command { version: 1, at_ms, author, request, action };
         let stored = encode_command(&replicated::command("command", &message).unwrap());

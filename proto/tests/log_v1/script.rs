@@ -75,6 +75,7 @@ fn token(spec: &Value, now_ms: u64) -> cluster::Token {
         name: text(&spec["name"]),
         expire_ms: now_ms + number::<u64>(&spec["lasts"]),
         purpose: Some(purpose),
+        scope: None,
     }
 }
 

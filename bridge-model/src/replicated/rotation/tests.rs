@@ -1,6 +1,6 @@
 use super::super::{
     Action, Answer, ApiRole, Author, Command, LogVersion, Member, MemberRole, Members, Refusal,
-    Token, TokenDigest, Tokens, WallTime,
+    Scope, Token, TokenDigest, Tokens, WallTime,
 };
 use super::RotationPhase::{Reissue, Retire, Trust};
 use super::*;
@@ -22,7 +22,7 @@ fn member(id: u64) -> Member {
 
 fn token(number: u8, purpose: Purpose) -> Token {
     let (digest, name) = (TokenDigest([number; 32]), number.to_string());
-    Token { digest, name, purpose, expires: WallTime(1) }
+    Token { digest, name, purpose, expires: WallTime(1), scope: Scope::default() }
 }
 
 fn start(new: u8) -> RotationStep {

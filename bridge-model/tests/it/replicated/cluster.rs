@@ -3,7 +3,7 @@
 use bridge_model::assignment::{Arbiters, Assignment, Assignments, Generation};
 use bridge_model::replicated::{
     Action, Answer, ApiRole, BadToken, ClusterId, Drain, LogVersion, Member, MemberRole, Members,
-    NodeId, Purpose, Refusal, Token, TokenDigest, WallTime,
+    NodeId, Purpose, Refusal, Scope, Token, TokenDigest, WallTime,
 };
 use proptest::prelude::*;
 
@@ -24,7 +24,13 @@ fn member(id: u64, text: &str, role: MemberRole) -> Member {
 
 fn token(secret: u8, purpose: Purpose) -> Token {
     let digest = TokenDigest([secret; 32]);
-    Token { digest, name: format!("t{secret}"), purpose, expires: WallTime(10_000) }
+    Token {
+        digest,
+        name: format!("t{secret}"),
+        purpose,
+        expires: WallTime(10_000),
+        scope: Scope::default(),
+    }
 }
 
 fn admit(text: &str, role: MemberRole, secret: u8) -> Action {
@@ -94,7 +100,7 @@ fn expired_token_is_refused() {
     let role = |cluster: &Cluster, secret, now| {
         let tokens = &cluster.state.tokens;
         let role = tokens.api_role(TokenDigest([secret; 32]), WallTime(now));
-        role.map(|(name, role)| (name.to_owned(), role))
+        role.map(|(token, role)| (token.name.clone(), role))
     };
     assert_eq!(role(&cluster, 2, 9_999), Ok(("t2".to_owned(), ApiRole::Viewer)));
     assert_eq!(role(&cluster, 2, 10_000), Err(BadToken::Expired));

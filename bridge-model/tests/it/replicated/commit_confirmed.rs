@@ -92,7 +92,10 @@ fn other_changes_are_refused_while_confirmation_is_pending() {
     assert_eq!(cluster.refused(change(vec![put(bridge("y"))])), pending());
     assert_eq!(cluster.refused(commit_confirmed(vec![put(bridge("y"))])), pending());
     assert_eq!(cluster.refused(Action::Restore(Box::default())), pending());
-    assert_eq!(cluster.state.preview(&Change::default()).unwrap_err(), pending());
+    assert_eq!(
+        cluster.state.preview(&change(Vec::new()), &super::author()).unwrap_err(),
+        pending()
+    );
     // A retry of the pending request still returns the deadline.
     let mut cluster = small();
     let edits = || commit_confirmed(vec![put(bridge("x"))]);

@@ -175,7 +175,7 @@ impl Model {
         }
         let expected = edited(&before.topology, &change.edits)
             .and_then(|site| full_check(&before.topology, &site).map(|()| site));
-        let preview = before.preview(change);
+        let preview = before.preview(&Action::Change(change.clone()), &super::author());
         match expected {
             Err(refusal) => {
                 prop_assert_eq!(answer, &Answer::Refused(refusal.clone()));

@@ -24,7 +24,7 @@ pub(super) fn confirm_large_removal(
 /// Returns the prompt if the plan removes many objects or at least half of the site.
 fn prompt(plan: &ApplyResponse, document: &Document) -> Option<String> {
     let removed = Some(count(plan, Kind::Removed)).filter(|removed| *removed > 0)?;
-    let after = site::parse(&document.name, &document.text).unwrap_or_default();
+    let after = site::parse_objects(&document.name, &document.text).unwrap_or_default();
     let staying = capacity::object_count(&after).saturating_sub(count(plan, Kind::Added));
     if removed < MANY && removed < staying {
         return None;

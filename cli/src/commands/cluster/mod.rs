@@ -27,6 +27,7 @@ pub(super) async fn run<W: Write>(
         Cluster::ForwardAlone { undo } => super::redundancy::forward_alone(client, undo, out).await,
         Cluster::TransferLeader { to } => members::transfer(client, to, out).await,
         Cluster::Token(given) => secrets::token(client, &given, out).await,
+        Cluster::Tokens => secrets::tokens(client, out).await,
         Cluster::RevokeToken { name } => secrets::revoke(client, name, out).await,
         Cluster::Certificate(given) => secrets::certificate(client, &given, out).await,
         Cluster::Credentials => ca::credentials(client, out).await,
@@ -38,7 +39,9 @@ pub(super) async fn run<W: Write>(
             ca::rotate(client, step.to_api(), out).await
         }
         Cluster::Snapshot { file } => state::snapshot(client, &file, out).await,
-        Cluster::Restore { file, dry_run } => state::restore(client, &file, dry_run, out).await,
+        Cluster::Restore { file, dry_run, force } => {
+            state::restore(client, &file, dry_run, force, out).await
+        }
         Cluster::Hash => state::hash(client, out).await,
     }
 }

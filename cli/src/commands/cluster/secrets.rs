@@ -6,14 +6,18 @@ use std::io::{Read as _, Write};
 use std::time::Duration;
 
 use proto::v1::create_token_request::Purpose;
-use proto::v1::{CreateTokenRequest, IssueCertificateRequest, RevokeTokenRequest};
+use proto::v1::{
+    self, ApiRole, CreateTokenRequest, IssueCertificateRequest, ListTokensRequest, MemberRole,
+    RevokeTokenRequest, TokenInfo, token_info,
+};
 
 use self::files::ClientFiles;
-use crate::args::{ClusterCertificate, ClusterToken};
+use super::super::request::require_owners;
+use crate::args::{ClusterCertificate, ClusterToken, CredentialScope};
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::{Output, Report};
+use crate::output::{Output, Report, Table, enum_word, utc_time};
 
 fn to_api_duration(span: Duration) -> pbjson_types::Duration {
     pbjson_types::Duration {
@@ -36,6 +40,18 @@ pub(super) fn read_token(token: &str) -> Result<String, Failure> {
     Ok(text.trim().to_owned())
 }
 
+/// Returns the `scope` field of a request.
+async fn scope(
+    client: &Client,
+    given: &CredentialScope,
+) -> Result<Option<v1::CredentialScope>, Failure> {
+    let scope = given.to_api();
+    if scope.is_some() {
+        require_owners(client).await?;
+    }
+    Ok(scope)
+}
+
 /// Creates a token and prints it. The token cannot be shown again.
 pub(super) async fn token<W: Write>(
     client: &Client,
@@ -53,6 +69,7 @@ pub(super) async fn token<W: Write>(
         purpose: Some(purpose),
         lifetime: given.lifetime.map(to_api_duration),
         name: given.name.clone().unwrap_or_default(),
+        scope: scope(client, &given.scope).await?,
     };
     let mut service = client.cluster();
     let answer = client.call("create a token", service.create_token(request)).await?;
@@ -60,6 +77,41 @@ pub(super) async fn token<W: Write>(
     let text = format!("{}\n", answer.token);
     out.report(&Report { value: &answer, names: vec![answer.name.clone()], text })?;
     Ok(Exit::Ok)
+}
+
+/// Lists the tokens.
+pub(super) async fn tokens<W: Write>(
+    client: &Client,
+    out: &mut Output<W>,
+) -> Result<Exit, Failure> {
+    let mut service = client.tokens();
+    let answer = client.call("list the tokens", service.list_tokens(ListTokensRequest {})).await?;
+    let mut table = Table::new(&["NAME", "FOR", "ROLE", "EXPIRES", "SCOPE"]);
+    for token in &answer.tokens {
+        table.row(cells(token));
+    }
+    let names = answer.tokens.iter().map(|token| token.name.clone()).collect();
+    out.report(&Report { value: &answer, names, text: table.text() })?;
+    Ok(Exit::Ok)
+}
+
+fn cells(token: &TokenInfo) -> [String; 5] {
+    let (purpose, role) = match token.purpose {
+        Some(token_info::Purpose::Join(raw)) => {
+            let role = MemberRole::try_from(raw).unwrap_or_default();
+            ("join", enum_word(role.as_str_name(), "MEMBER_ROLE_"))
+        }
+        Some(token_info::Purpose::Api(raw)) => (
+            "api",
+            enum_word(ApiRole::try_from(raw).unwrap_or_default().as_str_name(), "API_ROLE_"),
+        ),
+        None => ("", String::new()),
+    };
+    let end = token.expire_time.as_ref().map(utc_time).unwrap_or_default();
+    let end = if token.expired { format!("{end} (expired)") } else { end };
+    let scope = proto::replicated::scope("scope", token.scope.as_ref());
+    let scope = scope.map_or_else(|_| "see -o yaml".to_owned(), |scope| scope.to_string());
+    [token.name.clone(), purpose.to_owned(), role, end, scope]
 }
 
 /// Revokes a token.
@@ -93,6 +145,7 @@ pub(super) async fn certificate<W: Write>(
         name: given.name.clone(),
         role: given.role.to_api().into(),
         lifetime: given.lifetime.map(to_api_duration),
+        scope: scope(client, &given.scope).await?,
     };
     let mut service = client.cluster();
     let answer = client.call("issue a certificate", service.issue_certificate(request)).await?;

@@ -66,6 +66,7 @@ pub(super) async fn restore<W: Write>(
     client: &Client,
     file: &Path,
     validate_only: bool,
+    force: bool,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
     let limit = SNAPSHOT_BYTES as u64;
@@ -89,6 +90,7 @@ pub(super) async fn restore<W: Write>(
     chunks.push(SnapshotChunk {
         sha256: digest.to_vec().into(),
         validate_only,
+        force,
         ..SnapshotChunk::default()
     });
     let mut service = client.cluster();

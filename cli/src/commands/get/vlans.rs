@@ -48,6 +48,8 @@ struct Vlan {
     description: String,
     /// `None` if the daemon is older than release 0.3.0.
     readiness: Option<LinkReadiness>,
+    /// The link's owner.
+    owner: String,
 }
 
 /// Shows all VLANs, or those of `list`: `100-199`, `gw` or `gw/100-199`.
@@ -119,6 +121,9 @@ fn select_links<'a>(
         return Err(Failure::NotFound { message });
     }
     links.retain(|link| wanted.selector.selects(site, &reference(link)));
+    if let Some(owner) = &wanted.owner {
+        links.retain(|link| site.owner_of(&reference(link)) == Some(owner));
+    }
     links.retain(|link| wanted.filter.matches(&Object::VlanLink(VlanLink::clone(link))));
     Ok(links)
 }
@@ -168,6 +173,7 @@ fn describe(site: &Topology, links: &[&VlanLink], ports: &[Port]) -> Vec<Vlan> {
             access_ports: access_ports.get(&link.bridge).cloned().unwrap_or_default(),
             description: described.map(|it| it.description.clone()).unwrap_or_default(),
             readiness: None,
+            owner: site.owner_of(&reference(link)).map(ToString::to_string).unwrap_or_default(),
         }
     };
     links.iter().map(vlan).collect()
@@ -185,6 +191,8 @@ fn table(vlans: &[Vlan], format: Format) -> Table {
         "ACCESS PORTS",
         "READY",
     ];
+    let has_owners = vlans.iter().any(|vlan| !vlan.owner.is_empty());
+    headings.extend(has_owners.then_some("OWNER"));
     let wide = format == Format::Wide;
     if wide {
         headings.extend(["NATIVE ON", "DESCRIPTION"]);
@@ -210,6 +218,7 @@ fn table(vlans: &[Vlan], format: Format) -> Table {
             listed(&vlan.access_ports),
             is_ready,
         ];
+        cells.extend(has_owners.then(|| vlan.owner.clone()));
         if wide {
             cells.extend([listed(&vlan.native_on), vlan.description.clone()]);
         }

@@ -140,6 +140,8 @@ impl Watch<'_> {
             start_revision: 0,
             kinds: vec![kind::resource_kind(self.kind).into()],
             progress: Some(pbjson_types::Duration { seconds: PROGRESS_SECONDS.into(), nanos: 0 }),
+            // The tracker selects by owner, as it does by label.
+            owner: String::new(),
         };
         let task = format!("watch {}", self.kind.collection());
         let mut config = self.client.config();

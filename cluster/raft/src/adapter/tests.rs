@@ -55,7 +55,7 @@ fn open(disk: &SimDisk) -> Store {
 }
 
 fn command(index: u64, action: Action) -> Entry {
-    let author = Author { name: "local:root".to_owned(), origin: "gw1".to_owned() };
+    let author = Author::new("local:root", "gw1");
     let command = Command { at: WallTime(1000 + index), author, request: None, action };
     Entry {
         log_id: LogId::new(CommittedLeaderId::new(1, 1), index),

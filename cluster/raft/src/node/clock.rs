@@ -30,7 +30,7 @@ impl Shared {
         let Some(lead) = self.clock_lead().filter(|_| Instant::now() >= *next_attempt) else {
             return;
         };
-        let author = Author { name: "sluice".to_owned(), origin: "clock".to_owned() };
+        let author = Author::new("sluice", "clock");
         let command =
             Command { at: WallTime(0), author, request: None, action: Action::RewindClock };
         match self.write_not_before(command, deadline).await {

@@ -44,7 +44,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
         if shared.leads() {
             let command = Command {
                 at: pending.deadline,
-                author: Author { name: "sluice".to_owned(), origin: "commit-confirm".to_owned() },
+                author: Author::new("sluice", "commit-confirm"),
                 request: None,
                 action: Action::Revert { revision: pending.revision, expired: true },
             };

@@ -175,9 +175,9 @@ impl Shared {
             // refusal.
             Err(LinkError::Peer { error, .. })
                 if error.reason() == peer_error::Reason::Malformed
-                    && command.action.log_version() > self.state().log_version =>
+                    && command.log_version() > self.state().log_version =>
             {
-                match self.check_members_support(command.action.log_version()).await {
+                match self.check_members_support(command.log_version()).await {
                     Ok(()) => Attempt::NotTaken,
                     Err(failure) => Attempt::Answered(Err(failure)),
                 }

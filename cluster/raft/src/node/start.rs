@@ -161,7 +161,7 @@ async fn found_cluster(
     if shared.state().members.iter().next().is_some() {
         return Ok(());
     }
-    let author = Author { name: "sluice".to_owned(), origin: member.name.to_string() };
+    let author = Author::new("sluice", member.name.as_str());
     let found = Action::Found { cluster, member: Member { id: shared.node, ..member } };
     shared.propose(found, author, None).await.map_err(raft_error)?;
     Ok(())

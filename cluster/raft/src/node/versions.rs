@@ -34,13 +34,13 @@ impl Shared {
         command: &mut Command,
         deadline: Instant,
     ) -> Result<Option<MutexGuard<'_, ()>>, Attempt> {
-        if let Some(overflow) = heartbeat_overflow(&self.state(), &command.action)
+        if let Some(overflow) = heartbeat_overflow(&self.state(), command)
             && let Err(mut failure) = self.check_members_support(LogVersion::V2).await
         {
             failure.message = format!("{overflow}; {}", failure.message);
             return Err(Attempt::Answered(Err(failure)));
         }
-        let needed = command.action.log_version();
+        let needed = command.log_version();
         let is_admission = matches!(command.action, Action::Admit { .. });
         if needed <= self.state().log_version && !is_admission {
             return Ok(None);
@@ -61,7 +61,7 @@ impl Shared {
         if state.log_version == LogVersion::V1 {
             drop_default_timers(&mut command.action);
         }
-        if command.action.log_version() > state.log_version {
+        if command.log_version() > state.log_version {
             // Even a command without effect would stay in the log and rule out a downgrade.
             let applied = self.applied();
             match (*state).clone().apply(applied + 1, command) {
@@ -167,19 +167,19 @@ fn too_old_to_join(host: &Member, supported: LogVersion, in_use: LogVersion) -> 
     Failure::new(ErrorReason::NotInThisRelease, message)
 }
 
-/// Finds a host whose heartbeat would no longer fit release 0.1.0's format after `action`, while a member may still run
+/// Finds a host whose heartbeat would no longer fit release 0.1.0's format after `command`, while a member may still run
 /// that release. Rollbacks are exempt, because they restore a site that the cluster has already run.
-fn heartbeat_overflow(state: &Replicated, action: &Action) -> Option<Overflow> {
+fn heartbeat_overflow(state: &Replicated, command: &Command) -> Option<Overflow> {
     if Format::of(state.log_version) != Format::V2 {
         return None;
     }
     let may_grow = |edit: &Edit| {
         matches!(edit, Edit::Put(Object::Lag(_) | Object::Trunk(_), _) | Edit::Replace(_))
     };
-    match action {
+    match &command.action {
         Action::Restore(site) => Overflow::of(&state.topology, site),
         Action::Change(change) if change.edits.iter().any(may_grow) => {
-            let (site, _) = state.preview(change).ok()?;
+            let (site, _) = state.preview(&command.action, &command.author).ok()?;
             Overflow::of(&state.topology, &site)
         }
         _ => None,

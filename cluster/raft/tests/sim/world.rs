@@ -82,7 +82,7 @@ pub(crate) enum Ending {
 }
 
 pub(crate) fn author(name: &str, origin: impl Into<String>) -> Author {
-    Author { name: name.to_owned(), origin: origin.into() }
+    Author::new(name, origin)
 }
 
 impl World {

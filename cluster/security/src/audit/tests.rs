@@ -11,9 +11,8 @@ fn wall() -> Wall {
 
 fn entry(number: u64) -> Entry {
     let caller = Caller {
-        name: format!("robot{number}"),
-        role: ApiRole::Provisioner,
         remote: "192.0.2.1:9".parse().ok(),
+        ..Caller::new(format!("robot{number}"), ApiRole::Provisioner)
     };
     Entry::new(&caller, "/sluice.v1.GatewayConfig/Apply", "OK")
         .request_id(&format!("request-{number}"))
@@ -180,7 +179,7 @@ fn entries_lost_to_enospc_are_counted_in_the_next_line() {
 fn client_input_cannot_split_or_bloat_an_audit_line() {
     let directory = TempDir::new().unwrap();
     let (audit, path) = audit(&directory, Bounds::default());
-    let caller = Caller { name: "\n".repeat(100_000), role: ApiRole::Admin, remote: None };
+    let caller = Caller::new("\n".repeat(100_000), ApiRole::Admin);
 
     audit.record(Entry::new(&caller, "/x", "OK").request_id(&"é\n".repeat(1000)));
     assert!(audit.flush(LIMIT));

@@ -55,7 +55,12 @@ fn csr_that_is_forged_malformed_or_oversized_is_refused() {
 fn member_and_client_cas_refuse_to_issue_each_others_certificates() {
     let site = Site::new(CLUSTER);
     let request = PrivateKey::generate().unwrap().signing_request().unwrap();
-    let client = ClientIdentity { cluster: CLUSTER, name: "a".into(), role: ApiRole::Admin };
+    let client = ClientIdentity {
+        cluster: CLUSTER,
+        name: "a".into(),
+        role: ApiRole::Admin,
+        scope: Scope::default(),
+    };
 
     let member = site.client.issue_member(&request, site.identity(1), now());
     let client = site.peer.issue_client(&client, YEAR, now());
@@ -89,8 +94,12 @@ fn identity_parsing_refuses_a_certificate_of_the_wrong_kind() {
 fn ambiguous_client_names_and_invalid_host_names_are_refused() {
     let site = Site::new(CLUSTER);
     for name in ["", "local:0", "a?role=admin", "a/b", "ä", "a b", &"a".repeat(64)] {
-        let identity =
-            ClientIdentity { cluster: CLUSTER, name: name.into(), role: ApiRole::Viewer };
+        let identity = ClientIdentity {
+            cluster: CLUSTER,
+            name: name.into(),
+            role: ApiRole::Viewer,
+            scope: Scope::default(),
+        };
 
         let refused = site.client.issue_client(&identity, YEAR, now());
 
@@ -136,7 +145,12 @@ fn a_ca_is_valid_whatever_the_clock_showed_when_it_was_made() {
 fn no_certificate_outlives_its_ca_and_an_expired_ca_issues_none() {
     let site = Site::new(CLUSTER);
     let (_, end) = identity::validity(site.client.certificate()).unwrap();
-    let client = ClientIdentity { cluster: CLUSTER, name: "a".into(), role: ApiRole::Viewer };
+    let client = ClientIdentity {
+        cluster: CLUSTER,
+        name: "a".into(),
+        role: ApiRole::Viewer,
+        scope: Scope::default(),
+    };
 
     let long = site.client.issue_client(&client, 40 * YEAR, now()).unwrap();
     let late = site.client.issue_client(&client, YEAR, end);

@@ -31,7 +31,13 @@ fn authenticator(state: Arc<Replicated>, audit: Option<Audit>) -> Authenticator 
 }
 
 fn kept(token: &token::ApiToken, name: &str, purpose: Purpose, expires: WallTime) -> Token {
-    Token { digest: token.secret.digest(), name: name.into(), purpose, expires }
+    Token {
+        digest: token.secret.digest(),
+        name: name.into(),
+        purpose,
+        expires,
+        scope: Scope::default(),
+    }
 }
 
 fn later() -> WallTime {

@@ -36,7 +36,7 @@ pub(super) fn stream_chunks(
             let data = rest.split_to(rest.len().min(CHUNK_BYTES));
             let is_last = rest.is_empty();
             let sha256 = if is_last { digest.to_vec() } else { Vec::new() };
-            let chunk = v1::SnapshotChunk { data, sha256: sha256.into(), validate_only: false };
+            let chunk = v1::SnapshotChunk { data, sha256: sha256.into(), ..Default::default() };
             // Stop if the client has disconnected.
             if sender.send(Ok(chunk)).await.is_err() || is_last {
                 return;
@@ -50,6 +50,7 @@ pub(super) fn stream_chunks(
 pub(super) struct Collected {
     site: Arc<Topology>,
     validate_only: bool,
+    force: bool,
 }
 
 fn invalid(why: impl std::fmt::Display) -> Failure {
@@ -63,7 +64,7 @@ pub(super) async fn collect(
 ) -> Result<Collected, Failure> {
     let mut bytes = Vec::new();
     let mut digest = None;
-    let mut validate_only = false;
+    let (mut validate_only, mut force) = (false, false);
     while let Some(chunk) = chunks.message().await.map_err(|status| invalid(status.message()))? {
         if digest.is_some() {
             return Err(invalid("data follows the chunk with its digest"));
@@ -73,6 +74,7 @@ pub(super) async fn collect(
         }
         bytes.extend_from_slice(&chunk.data);
         validate_only |= chunk.validate_only;
+        force |= chunk.force;
         digest = Some(chunk.sha256).filter(|digest| !digest.is_empty());
     }
     let digest =
@@ -83,7 +85,7 @@ pub(super) async fn collect(
     decoded_size(&cluster::State::full_name(), &bytes, DECODED_STATE_BYTES)
         .map_err(|why| invalid(Failure::from(why)))?;
     let state = replicated::decode_state(&bytes).map_err(invalid)?;
-    Ok(Collected { site: state.topology, validate_only })
+    Ok(Collected { site: state.topology, validate_only, force })
 }
 
 /// Replaces the site with the snapshot's, or only reports the effect if `validate_only` is set.
@@ -93,7 +95,8 @@ pub(super) async fn restore(
     author: Author,
     collected: Collected,
 ) -> Result<v1::RestoreResponse, Failure> {
-    let Collected { site, validate_only } = collected;
+    let Collected { site, validate_only, force } = collected;
+    let author = Author { force, ..author };
     site.check().map_err(|errors| Failure::from(&Refusal::Limits(errors)))?;
     let action = Action::Restore(Box::new(Topology::clone(&site)));
     check_capacity(&Arc::default(), &action, &backend.state().topology, &site).await?;
@@ -102,7 +105,8 @@ pub(super) async fn restore(
     let note = if *state.topology == *site { None } else { host.site_file_note(None).await };
     let notes = note.into_iter().collect();
     if validate_only {
-        let differences = count(state.topology.diff(&site).len());
+        let (_, record) = state.preview(&action, &author).map_err(|no| Failure::from(&no))?;
+        let differences = count(record.objects.len());
         return Ok(v1::RestoreResponse { revision: state.revision.0, differences, notes });
     }
     match backend.propose(action, author, None).await?.answer {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bridge_model::preflight::capacity::Meter;
 use bridge_model::replicated::{
-    Action, Answer, Author, Change, Member, MemberRole, NodeId, Record, Refusal, Replicated,
+    Action, Answer, Author, Change, Member, MemberRole, NodeId, ObjectChange, Refusal, Replicated,
     RequestId, WallTime,
 };
 use bridge_model::topology::{Difference, ObjectRef, Topology};
@@ -40,6 +40,8 @@ pub(super) struct ChangeOptions {
     pub(super) overwrites: bool,
     /// The source text of the site document.
     pub(super) text: Option<String>,
+    /// Whether `text` was read from the site file.
+    pub(super) is_reload: bool,
 }
 
 /// The result of a successful or validated change.
@@ -99,8 +101,22 @@ pub(super) fn digest(method: &str, request: &impl prost::Message) -> u64 {
     super::super::digest(&bytes)
 }
 
-/// The preview of an action: the resulting site and its differences from the current one.
-pub(super) type Plan = Result<(Arc<Topology>, Vec<Difference>), Refusal>;
+/// The preview of an action.
+struct Plan {
+    site: Arc<Topology>,
+    differences: Vec<Difference>,
+    /// Whether the author acts as an owner, and changes only that owner's objects.
+    is_owned: bool,
+}
+
+impl Plan {
+    fn new(state: &Replicated, action: &Action, author: &Author) -> Result<Self, Refusal> {
+        let (site, record) = state.preview(action, author)?;
+        let owner = author.owner();
+        let is_owned = owner.is_some() && record.objects.iter().all(|change| change.is_of(owner));
+        Ok(Self { site, differences: record.differences(), is_owned })
+    }
+}
 
 /// Validates and proposes changes of the site.
 #[derive(Clone, Debug)]
@@ -113,10 +129,9 @@ pub(super) struct Changer {
 impl Changer {
     /// Whether the request ID was already answered. If so, the state machine holds the original answer, and local
     /// checks must not refuse the retry.
-    pub(super) fn is_repeated(&self, request: Option<&RequestId>) -> bool {
-        let Some(request) = request else { return false };
-        let state = self.backend.state();
-        state.requests.find(&request.id, state.clock).is_some()
+    pub(super) fn is_repeated(&self, options: &ChangeOptions) -> bool {
+        let Some(request) = &options.request else { return false };
+        self.backend.state().answered(request, &options.author).is_some()
     }
 
     /// Commits a change of the site, or only validates it.
@@ -125,32 +140,27 @@ impl Changer {
         change: Change,
         options: ChangeOptions,
     ) -> Result<Outcome, Rejected> {
-        let action = Action::Change(change.clone());
-        let plan = move |state: &Replicated| {
-            state.preview(&change).map(|(site, record): (_, Record)| (site, record.differences()))
-        };
-        self.perform(action, plan, options).await
+        self.perform(Action::Change(change), options).await
     }
 
-    /// Commits `action`, or only validates it. `plan` previews its effect on a state.
+    /// Commits `action`, or only validates it.
     pub(super) async fn perform(
         &self,
         action: Action,
-        plan: impl Fn(&Replicated) -> Plan + Send + Sync + 'static,
         options: ChangeOptions,
     ) -> Result<Outcome, Rejected> {
         let begun = Instant::now();
-        if self.is_repeated(options.request.as_ref()) {
+        if self.is_repeated(&options) {
             return self.propose_unchecked(action, options, begun).await;
         }
-        let plan = Arc::new(plan);
+        let asked = Arc::new((action.clone(), options.author.clone()));
         let preview = |state: &Arc<Replicated>| {
-            let (plan, state) = (Arc::clone(&plan), Arc::clone(state));
-            in_background(move || plan(&state))
+            let (asked, state) = (Arc::clone(&asked), Arc::clone(state));
+            in_background(move || Plan::new(&state, &asked.0, &asked.1))
         };
         let mut state = self.backend.state();
         let mut planned = preview(&state).await?;
-        let idle = matches!(&planned, Ok((_, differences)) if differences.is_empty());
+        let idle = matches!(&planned, Ok(plan) if plan.differences.is_empty());
         if planned.is_err() || idle {
             // A refusal or an empty change ends the request, so neither may be based on stale state.
             match self.backend.read().await {
@@ -158,7 +168,7 @@ impl Changer {
                 Err(_) if options.validate_only => {}
                 Err(failure) => return Err(failure.into()),
             }
-            if self.is_repeated(options.request.as_ref()) {
+            if self.is_repeated(&options) {
                 return self.propose_unchecked(action, options, begun).await;
             }
             planned = preview(&state).await?;
@@ -168,17 +178,16 @@ impl Changer {
             // flight cannot succeed.
             return self.propose_unchecked(action, options, begun).await;
         }
-        let (site, differences) = planned?;
+        let Plan { site, differences, is_owned } = planned?;
         let idle = differences.is_empty();
-        let lenient = options.overwrites || options.validate_only || idle;
         if !idle {
             check_capacity(&self.meter, &action, &state.topology, &site).await?;
         }
-        let mut notes = self.host.check(Arc::clone(&site), lenient).await?;
-        if !idle {
-            // Put this note first, so that other notes cannot push it out of the response.
-            notes.splice(..0, self.host.site_file_note(options.text.as_deref()).await);
-        }
+        let notes = if is_owned {
+            self.host.check_owned(Arc::clone(&site)).await?
+        } else {
+            self.check_with_site_file(&site, &options, idle).await?
+        };
         let rest = Outcome {
             revision: state.revision,
             differences,
@@ -193,8 +202,10 @@ impl Changer {
         if options.validate_only {
             return Ok(rest);
         }
-        if let Some(text) = options.text {
-            self.host.offer_text(&site, text);
+        match options.text {
+            Some(text) if options.is_reload => self.host.offer_loaded_file(&site, text),
+            Some(text) => self.host.offer_text(&site, text),
+            None => {}
         }
         if idle && options.request.is_none() {
             return Ok(self.wait_for_workers(rest, begun).await);
@@ -202,6 +213,29 @@ impl Changer {
         let proposed = self.backend.propose(action, options.author, options.request).await?;
         let outcome = self.outcome(&proposed.answer, proposed.leader, rest)?;
         Ok(self.wait_for_workers(outcome, begun).await)
+    }
+
+    /// Checks that this host can run `site`, and that its site file holds no edit that would be lost. Returns the notes.
+    async fn check_with_site_file(
+        &self,
+        site: &Arc<Topology>,
+        options: &ChangeOptions,
+        idle: bool,
+    ) -> Result<Vec<String>, Failure> {
+        let lenient = options.overwrites || options.validate_only || idle;
+        let mut notes = if options.is_reload && site.has_owners() {
+            // The file is being loaded, and need not equal the site: it may lack the objects that have owners.
+            self.host.check_owned(Arc::clone(site)).await?
+        } else {
+            self.host.check(Arc::clone(site), lenient).await?
+        };
+        if !idle {
+            // A site with owners is stored as an export, because no author's text is sure to hold all of it.
+            let text = options.text.as_deref().filter(|_| options.is_reload || !site.has_owners());
+            // Put this note first, so that other notes cannot push it out of the response.
+            notes.splice(..0, self.host.site_file_note(text).await);
+        }
+        Ok(notes)
     }
 
     /// Proposes the action without local checks. A repeated request gets its original answer.
@@ -216,7 +250,7 @@ impl Changer {
             revision: Revision::default(),
             differences: Vec::new(),
             recorded: None,
-            notes: Vec::new(),
+            notes: outdated_note(&self.backend.state(), &proposed.answer).into_iter().collect(),
             programmed: false,
             elapsed: Duration::ZERO,
             deadline: None,
@@ -272,6 +306,21 @@ impl Changer {
             .get(member)
             .map_or_else(|| member.to_string(), |member| member.name.to_string())
     }
+}
+
+/// Returns a note if the answer to a repeated request no longer describes the site, as when its object was deleted.
+fn outdated_note(state: &Replicated, answer: &Answer) -> Option<String> {
+    let Answer::Changed(changed) = answer else { return None };
+    let revision = Some(changed.record.revision).filter(|revision| *revision < state.revision)?;
+    let has_changed = |change: &&ObjectChange| {
+        let now = state.stamps.get(&change.object).map(|stamp| stamp.changed);
+        now != change.after.is_some().then_some(revision)
+    };
+    let object = &changed.record.objects.iter().find(has_changed)?.object;
+    Some(format!(
+        "this request id was already answered, at revision {revision}, and {object} has changed since: \
+         to make the change again, use a new id"
+    ))
 }
 
 /// Checks that `action` stays within the capacity limits when it changes the site from `before` to `after`.

@@ -2,6 +2,7 @@
 
 use bridge_model::preflight::capacity::{self, Excess};
 use bridge_model::preflight::truncation::{Baseline, Tolerance, Truncation};
+use bridge_model::replicated::{Author, Replicated};
 use bridge_model::site;
 use bridge_model::text::Escaped;
 use bridge_model::topology::Topology;
@@ -10,13 +11,26 @@ use proto::v1::ErrorReason;
 
 use super::super::failures;
 
-/// Parses a document that replaces the whole of `baseline.site`.
-pub fn read_whole(source: &str, text: &str, baseline: &Baseline<'_>) -> Result<Topology, Failure> {
-    capacity::check_entries(baseline.site, text).map_err(|excess| exceeded(&excess))?;
-    let parsed = site::parse(source, text);
-    baseline
+/// The circumstances in which a document replaces its author's objects.
+#[derive(Clone, Copy, Debug)]
+pub struct Replacing<'a> {
+    pub state: &'a Replicated,
+    pub author: &'a Author,
+    /// See [`Baseline::last_document`].
+    pub last_document: Option<&'a str>,
+    pub tolerance: Tolerance,
+}
+
+/// Parses a document that replaces all objects of its author. Unedited copies of other owners' objects are left out,
+/// so that an outdated export neither undoes their changes nor is refused for them.
+pub fn read_whole(source: &str, text: &str, how: &Replacing<'_>) -> Result<Topology, Failure> {
+    let Replacing { state, author, last_document, tolerance } = *how;
+    capacity::check_entries(&state.topology, text).map_err(|excess| exceeded(&excess))?;
+    let (own, others) = state.topology.split(author.owner());
+    let parsed = site::parse_beside(source, text, &others, state.foreign_copies(author));
+    Baseline { site: &own, last_document, tolerance }
         .check(text, parsed.as_ref().ok())
-        .map_err(|truncation| truncated(source, &truncation, baseline.tolerance))?;
+        .map_err(|truncation| truncated(source, &truncation, tolerance))?;
     parsed.map_err(|errors| failures::site(&errors))
 }
 

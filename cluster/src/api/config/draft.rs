@@ -74,6 +74,7 @@ impl Draft {
         let reasons =
             [ErrorReason::EtagMismatch, ErrorReason::ResourceExists, ErrorReason::ResourceNotFound];
         reasons.contains(&rejected.failure.reason)
+            && !rejected.failure.metadata.contains_key("owner")
             && rejected.objects.iter().any(|object| self.read.contains(object))
     }
 
@@ -216,6 +217,15 @@ fn require_resource<'a>(
     resource.ok_or_else(|| bad(path, &"not set: expected the object"))
 }
 
+/// The `owner` and `force` of a step.
+pub(super) fn ownership(step: &Step) -> (&str, bool) {
+    match step {
+        Step::Create(request) => (&request.owner, request.force),
+        Step::Update(request) => (&request.owner, request.force),
+        Step::Delete(request) => (&request.owner, request.force),
+    }
+}
+
 /// Validates and returns the steps of a batch.
 pub(super) fn steps(request: &v1::BatchChangeRequest) -> Result<Vec<RequestedStep<'_>>, BadField> {
     let count = request.steps.len();
@@ -227,7 +237,11 @@ pub(super) fn steps(request: &v1::BatchChangeRequest) -> Result<Vec<RequestedSte
     }
     let step = |(number, step): (usize, &'_ v1::batch_change_request::Step)| {
         let missing = || bad(&format!("steps[{number}]"), &"expected create, update or delete");
-        step.step.as_ref().map(|_| ()).ok_or_else(missing)
+        let (owner, force) = ownership(step.step.as_ref().ok_or_else(missing)?);
+        if !owner.is_empty() && owner != request.owner || force && !request.force {
+            return Err(bad(&format!("steps[{number}]"), &"set `owner` and `force` on the batch"));
+        }
+        Ok(())
     };
     request.steps.iter().enumerate().try_for_each(step)?;
     let asked = request.steps.iter().enumerate();

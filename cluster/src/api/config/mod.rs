@@ -11,7 +11,7 @@ mod watch;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bridge_model::preflight::truncation::{Baseline, Tolerance, Truncation};
+use bridge_model::preflight::truncation::{Tolerance, Truncation};
 use bridge_model::replicated::{
     Action, Author, Change, Edit, Preconditions, Presence, Replicated, RequestId,
 };
@@ -27,12 +27,12 @@ use tokio::sync::{Semaphore, watch as channel};
 use tonic::{Extensions, Response, Status};
 
 pub(super) use self::change::check_capacity;
-use self::change::{ChangeOptions, Changer, Outcome, Plan, Rejected};
-pub use self::document::{exceeded, read_whole, truncated};
+use self::change::{ChangeOptions, Changer, Outcome, Rejected};
+pub use self::document::{Replacing, exceeded, read_whole, truncated};
 use self::draft::{Draft, DraftError, RequestedStep};
 pub(super) use self::size_limit::SizeBudget;
 pub use self::watch::StreamPermit;
-use super::caller::AccessControl;
+use super::caller::{AccessControl, acting_as};
 use super::readiness::Surveyor;
 use super::{Backend, LocalHost, failures, wire};
 use cluster_security::audit::{Audit, Audited};
@@ -139,6 +139,8 @@ impl ConfigService {
 
     /// Creates, updates or deletes one object.
     async fn change_object(&self, step: &Step, options: ChangeOptions) -> Result<Outcome, Failure> {
+        let (owner, force) = draft::ownership(step);
+        let options = ChangeOptions { author: acting_as(options.author, owner, force)?, ..options };
         self.change_objects(&[RequestedStep { step, number: None }], 0, options).await
     }
 
@@ -151,7 +153,7 @@ impl ConfigService {
     ) -> Result<Outcome, Failure> {
         let mut state = self.backend().state();
         for attempt in 1.. {
-            if self.changer.is_repeated(options.request.as_ref()) {
+            if self.changer.is_repeated(&options) {
                 break;
             }
             let failure = match Draft::new(&state, asked) {
@@ -198,7 +200,8 @@ impl ConfigService {
     async fn parse(
         &self,
         request: &v1::ApplyRequest,
-        state: &Replicated,
+        state: &Arc<Replicated>,
+        author: &Author,
     ) -> Result<Topology, Failure> {
         let source = match request.source_name.as_str() {
             "" => "document".to_owned(),
@@ -206,21 +209,26 @@ impl ConfigService {
         };
         let text = request.document.clone();
         let (prune, allow_empty) = (request.prune, request.allow_empty);
-        let (site, host) = (Arc::clone(&state.topology), Arc::clone(&self.changer.host));
+        let (state, author, host) =
+            (Arc::clone(state), author.clone(), Arc::clone(&self.changer.host));
         let slot = PARSER_SLOTS.acquire().await;
         let slot = slot.map_err(|error| Failure::new(ErrorReason::Internal, error.to_string()))?;
         in_background(move || {
             // The thread keeps the slot, because it runs on if the client gives up.
             let _slot = slot;
             if !prune {
-                return document::read_part(&source, &text, &site);
+                return document::read_part(&source, &text, &state.topology);
             }
             if allow_empty && Truncation::of(&text).is_some_and(|found| found.is_empty()) {
                 return Ok(Topology::default());
             }
             let last = host.document_before(&text);
             let (last_document, tolerance) = (last.as_deref(), Tolerance::HalfOfSite);
-            read_whole(&source, &text, &Baseline { site: &site, last_document, tolerance })
+            read_whole(
+                &source,
+                &text,
+                &Replacing { state: &state, author: &author, last_document, tolerance },
+            )
         })
         .await?
     }
@@ -232,24 +240,25 @@ impl ConfigService {
         mut options: ChangeOptions,
     ) -> Result<Outcome, Failure> {
         let mut change = Change { confirm_timeout, ..Change::default() };
-        if !self.changer.is_repeated(options.request.as_ref()) {
+        if !self.changer.is_repeated(&options) {
             let mut state = self.backend().state();
-            let mut parsed = self.parse(request, &state).await;
+            let mut parsed = self.parse(request, &state, &options.author).await;
             if parsed.is_err() && !request.prune {
                 // The document may refer to objects that this member has not applied yet.
                 let fresh = self.backend().read().await.ok();
                 if let Some(fresh) = fresh.filter(|fresh| fresh.revision != state.revision) {
                     state = fresh;
-                    parsed = self.parse(request, &state).await;
+                    parsed = self.parse(request, &state, &options.author).await;
                 }
             }
             // The state that was just read may show that the request is a retry.
-            if !self.changer.is_repeated(options.request.as_ref()) {
+            if !self.changer.is_repeated(&options) {
                 let document = parsed?;
                 let is_whole =
                     request.prune || state.topology.merge(&document, Prune::Keep) == document;
                 let is_suspect = Truncation::of(&request.document).is_some();
-                options.text = (is_whole && !is_suspect).then(|| request.document.clone());
+                let is_site_file = is_whole && !is_suspect && options.author.owner().is_none();
+                options.text = is_site_file.then(|| request.document.clone());
                 options.overwrites = request.prune;
                 change.edits = edits(document, request.prune);
                 // Require the current revision for a document that looks truncated: it was checked only against that
@@ -264,14 +273,18 @@ impl ConfigService {
 
     async fn load_file(&self, options: ChangeOptions) -> Result<Outcome, Failure> {
         let state = self.backend().state();
-        let (site, text) = self.host().site_file(Arc::clone(&state.topology)).await?;
+        let (site, text) = self.host().site_file(Arc::clone(&state)).await?;
         // Require the revision from which the file was edited, unless the file already matches the current site.
-        let revision = self.host().site_file_revision(&text).filter(|_| *state.topology != site);
+        let revision = self
+            .host()
+            .site_file_revision(&text)
+            .filter(|_| !state.topology.has_same_unowned(&site));
         // Require the current revision for a file that looks truncated: it was checked only against that revision, and
         // this member may lag behind the leader.
         let harmless_at = Truncation::of(&text).map(|_| state.revision);
         let preconditions = Preconditions { revision: revision.or(harmless_at), etags: Vec::new() };
-        let options = ChangeOptions { overwrites: true, text: Some(text), ..options };
+        let options =
+            ChangeOptions { overwrites: true, text: Some(text), is_reload: true, ..options };
         let edits = vec![Edit::Replace(Box::new(site))];
         let change = Change { edits, preconditions, confirm_timeout: None };
         self.changer.change(change, options).await.map_err(|rejected| match revision {
@@ -294,18 +307,7 @@ impl ConfigService {
         let options = ChangeOptions { overwrites: true, ..options };
         let expected = wire::revision(request.expected_revision);
         if let Some(to) = wire::revision(request.to_revision) {
-            let plan = move |state: &Replicated| -> Plan {
-                if let Some(expected) = expected.filter(|expected| *expected != state.revision) {
-                    return Err(bridge_model::replicated::Refusal::RevisionMismatch {
-                        expected,
-                        actual: state.revision,
-                    });
-                }
-                let site = state.site_at(to)?;
-                let differences = state.topology.diff(&site);
-                Ok((Arc::new(site), differences))
-            };
-            return self.changer.perform(Action::Rollback { to, expected }, plan, options).await;
+            return self.changer.perform(Action::Rollback { to, expected }, options).await;
         }
         let state = self.read_pending_confirm().await?;
         let Some(trial) = state.pending_confirm else {
@@ -313,16 +315,8 @@ impl ConfigService {
                           `sluice rollback REVISION` (see `sluice history`)";
             return Err(failures::nothing_to_confirm(remedy).into());
         };
-        let before = state.history.records().rev().map(|record| record.revision);
-        let before = before.filter(|revision| *revision < trial.revision).max();
-        let before = before.unwrap_or_else(|| state.history.oldest());
-        let plan = move |state: &Replicated| -> Plan {
-            let site = state.site_at(before)?;
-            let differences = state.topology.diff(&site);
-            Ok((Arc::new(site), differences))
-        };
         let action = Action::Revert { revision: trial.revision, expired: false };
-        self.changer.perform(action, plan, options).await
+        self.changer.perform(action, options).await
     }
 
     /// Returns the local state if it has a change pending confirmation, and otherwise the result of a linearizable
@@ -382,5 +376,12 @@ fn change_options(
 ) -> Result<ChangeOptions, Failure> {
     let id = field::request_id("request_id", id)?;
     let request = id.map(|id| RequestId { id: id.to_owned(), digest });
-    Ok(ChangeOptions { author, request, validate_only, overwrites: false, text: None })
+    Ok(ChangeOptions {
+        author,
+        request,
+        validate_only,
+        overwrites: false,
+        text: None,
+        is_reload: false,
+    })
 }

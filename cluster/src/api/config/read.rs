@@ -199,10 +199,14 @@ pub(super) fn matching_objects(
         "" => Filter::default(),
         text => Filter::parse(kind, text).map_err(|why| bad("filter", &why))?,
     };
+    let owner = field::optional_name("owner", &request.owner)?;
     let site = &state.topology;
     let passes = |name: &ObjectRef| site.object(name).is_some_and(|object| filter.matches(&object));
-    let is_wanted =
-        |name: &&ObjectRef| selector.selects(site, name) && (filter.is_empty() || passes(name));
+    let is_wanted = |name: &&ObjectRef| {
+        owner.as_ref().is_none_or(|owner| site.owner_of(name) == Some(owner))
+            && selector.selects(site, name)
+            && (filter.is_empty() || passes(name))
+    };
     if let Some(names) = filter.candidates(site, kind, count * INDEXED_PAGES) {
         let left = names.iter().filter(|name| **name > last);
         return Ok(left.filter(is_wanted).take(count).cloned().collect());
@@ -246,10 +250,7 @@ pub(super) fn revisions(
         "" => None,
         name => Some(resource::object("object", name)?),
     };
-    let concerns = |record: &&Arc<Record>| {
-        let Some(object) = &object else { return true };
-        record.objects.binary_search_by(|change| change.object.cmp(object)).is_ok()
-    };
+    let concerns = |record: &&Arc<Record>| object.as_ref().is_none_or(|it| record.touches(it));
     let records = state.history.records().rev().filter(concerns);
     // Page keys must ascend, but revisions are listed in descending order.
     let key = |record: &&Arc<Record>| format!("{:020}", u64::MAX - record.revision.0);

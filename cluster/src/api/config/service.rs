@@ -93,6 +93,7 @@ impl GatewayConfig for ConfigService {
                     ..request.clone()
                 },
             );
+            let author = caller::acting_as(author, &request.owner, request.force)?;
             let options =
                 change_options(author, (&request.request_id, digest), request.validate_only)?;
             self.apply_document(&request, confirm_timeout(&request)?, options).await
@@ -254,6 +255,7 @@ impl GatewayConfig for ConfigService {
         let expected = std::mem::take(&mut request.expected_revision);
         let digest = digest("BatchChange", &request);
         let work = async |author| {
+            let author = caller::acting_as(author, &request.owner, request.force)?;
             let options = change_options(author, (&id, digest), request.validate_only)?;
             self.change_objects(&draft::steps(&request)?, expected, options).await
         };
@@ -292,6 +294,7 @@ impl GatewayConfig for ConfigService {
         let without = v1::RollbackRequest { expected_revision: 0, ..request.clone() };
         let digest = digest("Rollback", &without);
         let work = async |author| {
+            let author = caller::acting_as(author, &request.owner, request.force)?;
             let options = change_options(author, (&id, digest), request.validate_only)?;
             self.roll_back(&request, options).await.map_err(|rejected| rejected.failure)
         };

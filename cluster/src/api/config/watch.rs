@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use bridge_model::replicated::{ApiRole, HistoryTruncated, Replicated};
 use bridge_model::topology::Kind;
-use bridge_model::types::Revision;
+use bridge_model::types::{Name, Revision};
 use proto::failure::Failure;
-use proto::field::bad;
+use proto::field::{bad, optional_name};
 use proto::limits::WATCHES;
 use proto::resource;
 use proto::v1::{self, ErrorReason};
@@ -40,6 +40,7 @@ pub(super) type Events = mpsc::Receiver<Result<v1::WatchEvent, Status>>;
 pub(super) struct WatchParams {
     start: Revision,
     kinds: BTreeSet<Kind>,
+    owner: Option<Name>,
     progress: Option<Duration>,
 }
 
@@ -54,7 +55,8 @@ impl WatchParams {
             return Err(bad("progress", &"shorter than 100 ms").into());
         }
         let kinds = kinds.collect::<Result<_, _>>()?;
-        Ok(Self { start: Revision(request.start_revision), kinds, progress })
+        let owner = optional_name("owner", &request.owner)?;
+        Ok(Self { start: Revision(request.start_revision), kinds, owner, progress })
     }
 }
 
@@ -168,8 +170,8 @@ pub(super) fn start(
     permit: OwnedSemaphorePermit,
     consumer: Consumer,
 ) -> Result<Events, Failure> {
-    let WatchParams { start, kinds, progress } = params;
-    let cursor = Cursor::new(&states.borrow(), start, kinds).map_err(compacted)?;
+    let WatchParams { start, kinds, owner, progress } = params;
+    let cursor = Cursor::new(&states.borrow(), start, kinds).map_err(compacted)?.of_owner(owner);
     let (events, receiver) = mpsc::channel(QUEUE);
     let ends = consumer.deadline();
     let watcher = Watcher { cursor, progress, states, stopping, events, ends };

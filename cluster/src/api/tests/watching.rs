@@ -58,7 +58,7 @@ async fn watch_resumes_from_a_revision_and_filters_by_kind() {
     let kinds = vec![v1::ResourceKind::Bridge.into()];
     let start_revision = first + 1;
     let mut events =
-        watch(&served, v1::WatchRequest { start_revision, kinds, progress: None }).await;
+        watch(&served, v1::WatchRequest { start_revision, kinds, ..Default::default() }).await;
 
     assert_eq!(summary(&next(&mut events).await), "+bridges/b");
     served.apply(site("c")).await.unwrap();

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::replicated::{
-    Action, Author, MemberRole, Members, NodeId, Purpose, Replicated, RotationPhase, Token,
-    WallTime,
+    Action, ApiRole, Author, MemberRole, Members, NodeId, Purpose, Replicated, RotationPhase,
+    Scope, Token, WallTime,
 };
 use bridge_model::types::Name;
 use cluster_raft::node::Node;
@@ -100,6 +100,8 @@ pub(crate) async fn create_token(
         }
         None => return Err(bad("purpose", "expected join or api".to_owned())),
     };
+    let role = if let Purpose::Api(role) = purpose { Some(role) } else { None };
+    let scope = checked_scope(request.scope.as_ref(), role)?;
     let lifetime = checked_lifetime(request.lifetime, &range)?;
     let name = match request.name.as_str() {
         "" => format!("token-{}", hexadecimal(&rand::random::<[u8; 4]>())),
@@ -120,7 +122,7 @@ pub(crate) async fn create_token(
         }
     };
     let expires = later((shared.options.wall)(), lifetime);
-    mint(shared, author, Token { digest, name: name.clone(), purpose, expires }).await?;
+    mint(shared, author, Token { digest, name: name.clone(), purpose, expires, scope }).await?;
     Ok(v1::CreateTokenResponse {
         token: text.to_string(),
         name,
@@ -146,6 +148,18 @@ fn pin(trust: &Trust, state: &Replicated) -> Result<[u8; 32], Failure> {
 fn client_name(name: &str) -> Result<String, Failure> {
     check_client_name(name).map_err(|error| bad("name", error.to_string()))?;
     Ok(name.to_owned())
+}
+
+/// Validates the scope of a new credential. `role` is `None` for a join token.
+fn checked_scope(
+    asked: Option<&v1::CredentialScope>,
+    role: Option<ApiRole>,
+) -> Result<Scope, Failure> {
+    let scope = proto::replicated::scope("scope", asked)?;
+    if role.map_or(scope.is_empty(), |role| scope.suits(role)) {
+        return Ok(scope);
+    }
+    Err(bad("scope", "only the role provisioner can have an owner or limits".to_owned()))
 }
 
 async fn mint(shared: &Shared, author: Author, token: Token) -> Result<(), Failure> {
@@ -277,7 +291,9 @@ pub(crate) async fn issue_certificate(
     let me = shared.identity().ok_or_else(not_initialised)?;
     let role = proto::replicated::api_role("role", request.role)?;
     let lifetime = checked_lifetime(request.lifetime, &CERTIFICATE_LIFETIME)?;
-    let identity = ClientIdentity { cluster: me.cluster, name: client_name(&request.name)?, role };
+    let (name, scope) =
+        (client_name(&request.name)?, checked_scope(request.scope.as_ref(), Some(role))?);
+    let identity = ClientIdentity { cluster: me.cluster, name, role, scope };
     let (state, now) = (shared.state(), (shared.options.wall)());
     blocking(move || {
         let ca = trust.ca(Root::Client)?.ok_or_else(|| no_ca_keys(&state, "issue certificates"))?;

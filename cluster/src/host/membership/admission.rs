@@ -157,10 +157,10 @@ impl Admission {
         let role = validate_token(token, (self.shared.options.wall)())?;
         let member = Member { role, ..candidate };
         let action = Action::Admit { member: member.clone(), token: digest, supported };
-        let author = Author {
-            name: format!("token:{}", token.map_or("", |token| token.name.as_str())),
-            origin: self.shared.options.name.to_string(),
-        };
+        let author = Author::new(
+            format!("token:{}", token.map_or("", |token| token.name.as_str())),
+            self.shared.options.name.as_str(),
+        );
         let proposed = node.propose(action, author, None).await?;
         match proposed.answer {
             Answer::Numbered(id) => Ok(Member { id, ..member }),
@@ -293,6 +293,7 @@ mod tests {
             name: "t".into(),
             purpose,
             expires: WallTime(expires),
+            scope: bridge_model::replicated::Scope::default(),
         }
     }
 

@@ -37,8 +37,10 @@ pub(crate) async fn register(shared: Arc<Shared>, node: Node, me: Identity) {
     let Some(state) = wait_for_me(&mut states, me.node).await else { return };
     if shared.awaits_first_site(&state, me) {
         let site = Box::new((*shared.options.first_site).clone());
+        // The file may be a copy of a site whose store was lost, with the objects of every owner.
+        let force = site.has_owners();
         let change = Change { edits: vec![Edit::Replace(site)], ..Change::default() };
-        let author = Author { name: "site file".to_owned(), origin: own_name(&shared) };
+        let author = Author { force, ..Author::new("site file", own_name(&shared)) };
         if let Err(failure) = propose_with_retry(&node, Action::Change(change), author).await {
             tracing::error!(error = %failure, "the site file was not imported into the cluster");
             shared.refuse_first_site();
@@ -145,7 +147,7 @@ fn is_transient(failure: &Failure) -> bool {
 /// Returns the author for commands that this host proposes on its own.
 pub(crate) fn author(shared: &Shared) -> Author {
     let name = own_name(shared);
-    Author { name: format!("member:{name}"), origin: name }
+    Author::new(format!("member:{name}"), name)
 }
 
 fn own_name(shared: &Shared) -> String {

@@ -95,7 +95,8 @@ impl RelayService {
         let via = member.map_or_else(|| sender.identity.to_string(), |one| one.name.to_string());
         let role =
             api_role("role", request.role)?.min(max_relayed_role(member.map(|one| one.role)));
-        Ok(Caller { name: format!("{} via {via}", request.caller), role, remote: Some(*remote) })
+        let name = format!("{} via {via}", request.caller);
+        Ok(Caller { remote: Some(*remote), ..Caller::new(name, role) })
     }
 }
 

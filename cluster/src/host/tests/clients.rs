@@ -5,6 +5,7 @@ use hyper_util::rt::TokioIo;
 use proto::v1::ErrorReason;
 use proto::v1::gateway_cluster_client::GatewayClusterClient;
 use proto::v1::gateway_config_client::GatewayConfigClient;
+use proto::v1::gateway_tokens_client::GatewayTokensClient;
 use rustls::{ClientConfig, RootCertStore};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
@@ -30,7 +31,10 @@ impl LocalHost for Idle {
     async fn programmed(&self, _: bridge_model::types::Revision, _: Duration) -> bool {
         true
     }
-    async fn site_file(&self, _: Arc<Topology>) -> Result<(Topology, String), Failure> {
+    async fn site_file(
+        &self,
+        _: Arc<bridge_model::replicated::Replicated>,
+    ) -> Result<(Topology, String), Failure> {
         Err(Failure::new(ErrorReason::SiteFileMissing, "there is none"))
     }
     fn applied(&self) -> bridge_model::types::Revision {
@@ -103,14 +107,14 @@ async fn anonymous(host: &Host) -> ClientConfig {
 /// An administrator's certificate, valid for a year.
 pub(super) async fn certificate(host: &Host) -> v1::IssueCertificateResponse {
     let (name, role) = ("alice".to_owned(), v1::ApiRole::Admin.into());
-    let request = v1::IssueCertificateRequest { name, role, lifetime: None };
+    let request = v1::IssueCertificateRequest { name, role, ..Default::default() };
     host.cluster().issue_certificate(request).await.unwrap()
 }
 
 /// An administrator's token, valid for a year.
 async fn token(host: &Host, name: &str) -> String {
     let purpose = Some(Purpose::Api(v1::ApiRole::Admin.into()));
-    let request = v1::CreateTokenRequest { purpose, name: name.to_owned(), lifetime: None };
+    let request = v1::CreateTokenRequest { purpose, name: name.to_owned(), ..Default::default() };
     host.cluster().create_token(author(), request).await.unwrap().token
 }
 
@@ -138,6 +142,43 @@ pub(super) async fn rest_of(mut events: Streaming<v1::WatchEvent>) -> (String, F
             Err(status) => return (format!("{seen:?}"), Failure::from_status(&status).unwrap()),
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn token_and_certificate_carry_their_owner_and_limits() {
+    let a = founder().await;
+    let remote = Remote::of(&a).await;
+    let (name, role) = ("robot".to_owned(), v1::ApiRole::Provisioner.into());
+    let kinds = vec![v1::ResourceKind::Bridge.into()];
+    let scope = Some(v1::CredentialScope { owner: "ci".to_owned(), kinds, ..Default::default() });
+    let issue = v1::IssueCertificateRequest { name, role, lifetime: None, scope: scope.clone() };
+    let issued = a.cluster().issue_certificate(issue.clone()).await.unwrap();
+    let purpose = Some(Purpose::Api(role));
+    let create = v1::CreateTokenRequest { purpose, scope: scope.clone(), ..Default::default() };
+    let token = a.cluster().create_token(author(), create).await.unwrap().token;
+    let as_admin = v1::IssueCertificateRequest { role: v1::ApiRole::Admin.into(), ..issue };
+    a.cluster().issue_certificate(as_admin).await.unwrap_err();
+
+    // A certificate takes precedence over the token.
+    for (tls, bridge) in [(anonymous(&a).await, "one"), (with_certificate(&issued), "two")] {
+        let channel = remote.channel(tls);
+        let apply = async |document: &str, owner: &str| {
+            let (document, owner) = (document.to_owned(), owner.to_owned());
+            let request = v1::ApplyRequest { document, owner, force: true, ..Default::default() };
+            let mut client = GatewayConfigClient::new(channel.clone());
+            client.apply(with_bearer(&token, request)).await.map(drop).map_err(|no| no.code())
+        };
+        assert_eq!(apply(&format!("bridges: [{{name: {bridge}}}]"), "").await, Ok(()));
+        assert_eq!(apply("gatewayBridges: [{name: gw}]", "").await, Err(Code::PermissionDenied));
+        assert_eq!(apply("bridges: [{name: x}]", "other").await, Err(Code::PermissionDenied));
+
+        let request = with_bearer(&token, v1::ListTokensRequest {});
+        let listed = GatewayTokensClient::new(channel.clone()).list_tokens(request).await.unwrap();
+        assert_eq!(listed.get_ref().tokens[0].scope, scope);
+    }
+    let state = a.cluster().state();
+    let owners: Vec<_> = state.topology.owned().map(|(_, owner)| owner.as_str()).collect();
+    assert_eq!(owners, ["ci", "ci"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

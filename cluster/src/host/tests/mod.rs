@@ -150,7 +150,7 @@ impl Host {
 }
 
 fn author() -> Author {
-    Author { name: "test".into(), origin: "test".into() }
+    Author::new("test", "test")
 }
 
 fn bridge(label: &str) -> Object {

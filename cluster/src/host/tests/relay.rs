@@ -44,7 +44,7 @@ fn probes() -> Routes {
 }
 
 fn alice(role: ApiRole) -> Caller {
-    Caller { name: "alice".to_owned(), role, remote: None }
+    Caller::new("alice", role)
 }
 
 async fn refusal(from: &Api, role: ApiRole, host: &str, method: &str) -> Failure {

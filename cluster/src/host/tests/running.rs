@@ -192,7 +192,7 @@ async fn voter_issues_client_certificates_for_valid_names() {
     let request = v1::IssueCertificateRequest {
         name: "robot".into(),
         role: v1::ApiRole::Provisioner.into(),
-        lifetime: None,
+        ..Default::default()
     };
 
     let issued = a.cluster().issue_certificate(request.clone()).await.unwrap();

@@ -10,6 +10,7 @@ use bridge_model::types::Revision;
 use proto::failure::Failure;
 use proto::v1::ErrorReason;
 
+use super::SiteSource;
 use crate::drivers::site_store::{Fingerprint, ReadError, SiteStore, Stamp, heading};
 use crate::state::{FileState, Shared, SiteView};
 
@@ -29,7 +30,7 @@ pub(super) struct Copier {
     /// The file's stamp (time, length, inode) at the last check.
     stamp: Option<Stamp>,
     /// Source text submitted by the user, kept for a retry because writing it to the site file failed.
-    uncopied: Option<String>,
+    uncopied: Option<SiteSource>,
     /// Fingerprint and parsed site of the file, from when it was last written or found to match a revision.
     copied: Option<(Fingerprint, Arc<Topology>)>,
 }
@@ -55,14 +56,30 @@ impl Copier {
 
     /// Writes `revision` to the site file, so that a start without the cluster finds it. An edit that has not been
     /// loaded is left in place and reported as a condition.
-    pub(super) fn copy(&mut self, site: &Arc<Topology>, revision: Revision, text: Option<&str>) {
-        if !(0..ATTEMPTS).any(|_| self.try_copy(site, revision, text)) {
+    pub(super) fn copy(
+        &mut self,
+        site: &Arc<Topology>,
+        revision: Revision,
+        source: Option<&SiteSource>,
+    ) {
+        if let Some(SiteSource::Applied(text)) = source.filter(|_| site.has_owners()) {
+            // The text does not become the site file, but a truncated copy of it must still be recognised.
+            self.store.remember(text);
+        }
+        if !(0..ATTEMPTS).any(|_| self.try_copy(site, revision, source)) {
             self.record_edited();
         }
     }
 
     /// Returns false if the file was modified or touched during the attempt.
-    fn try_copy(&mut self, site: &Arc<Topology>, revision: Revision, text: Option<&str>) -> bool {
+    fn try_copy(
+        &mut self,
+        site: &Arc<Topology>,
+        revision: Revision,
+        source: Option<&SiteSource>,
+    ) -> bool {
+        // The text may lack the objects that have an owner, and a host must be able to start from the file.
+        let text = source.filter(|_| !site.has_owners()).map(SiteSource::text);
         let is_same_site = |disk: &str, found| match &self.copied {
             Some((fingerprint, there)) if *fingerprint == found => there == site,
             _ => {
@@ -83,7 +100,17 @@ impl Copier {
         };
         let result = if let Some(disk) = same {
             self.store.record(revision, &disk)
-        } else if is_ours || (text.is_some() && self.is_refused()) {
+        } else if let Some(SiteSource::File(loaded)) = source {
+            // Only record the loaded text. If the file still holds it, an export may then replace it. Any other content,
+            // even the previous copy, is a new edit.
+            match self.store.record(revision, loaded) {
+                Ok(fingerprint) => {
+                    self.record_in_force(fingerprint);
+                    return self.try_copy(site, revision, None);
+                }
+                failed @ Err(_) => failed,
+            }
+        } else if is_ours || (source.is_some() && self.is_refused()) {
             let written = text.map_or_else(|| generate_text(site, revision), ToOwned::to_owned);
             if self.store.stamp() != stamp {
                 return false;
@@ -100,7 +127,7 @@ impl Copier {
             }
             Err(error) if error.source.kind() == ErrorKind::Interrupted => return false,
             Err(error) => {
-                self.uncopied = text.map(ToOwned::to_owned);
+                self.uncopied = source.cloned();
                 let why = error.to_string();
                 let before = self.shared.observed.lock().state_error.replace(why.clone());
                 if before.as_ref() != Some(&why) {
@@ -125,18 +152,18 @@ impl Copier {
     pub(super) fn retry_copy(&mut self, running: &SiteView) {
         if self.shared.observed.lock().state_error.is_some() {
             let text = self.uncopied.take();
-            self.copy_running(running, text.as_deref());
+            self.copy_running(running, text.as_ref());
         }
     }
 
     /// Writes the running site to the site file.
-    fn copy_running(&mut self, running: &SiteView, text: Option<&str>) {
+    fn copy_running(&mut self, running: &SiteView, text: Option<&SiteSource>) {
         self.copy(&running.topology, running.revision, text);
     }
 
-    /// Accepts the site file if it matches the running site. If the file was refused, replaces it with `text`, a
-    /// document equal to the running site.
-    pub(super) fn adopt(&mut self, running: &SiteView, text: &str) {
+    /// Accepts the site file if it matches the running site. If the file was refused, replaces it with `text`, the
+    /// source of the running site.
+    pub(super) fn adopt(&mut self, running: &SiteView, text: &SiteSource) {
         let on_disk = self.store.read().ok().map(|disk| Fingerprint::of(&disk));
         if on_disk.is_none() || on_disk != self.fingerprint || self.is_refused() {
             self.copy_running(running, Some(text));

@@ -10,7 +10,7 @@ use bridge_model::types::Revision;
 use parking_lot::Mutex;
 use proto::failure::Failure;
 
-use super::SiteFile;
+use super::{SiteFile, SiteSource};
 use crate::control::handle::Reply;
 use crate::drivers::site_store::{Fingerprint, SiteStore};
 use crate::state::Shared;
@@ -21,6 +21,16 @@ const SLOW: Duration = Duration::from_secs(2);
 const HUNG: Duration = Duration::from_secs(5);
 /// Interval at which a postponed copy of a large site is reconsidered.
 const TICK: Duration = Duration::from_millis(10);
+
+/// Whether an unloaded edit of the site file blocks a change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EditCheck {
+    Always,
+    /// For a whole site, which may replace a refused file: that is how such a file is fixed.
+    UnlessRefused,
+    /// For a change that the edit can still be loaded after.
+    Skip,
+}
 
 /// Work on the site file. Each job carries its own site, because the running one may be newer when the job runs.
 struct Job {
@@ -77,7 +87,7 @@ impl SiteFileDriver {
     }
 
     /// Makes the file a copy of the running site, which has replaced the revision `before`.
-    pub(in crate::control) fn copy(&self, before: Revision, text: Option<&str>) {
+    pub(in crate::control) fn copy(&self, before: Revision, text: Option<&SiteSource>) {
         let kind = if text.is_some() { Kind::Other } else { Kind::Export };
         let work = Box::new(self.schedule(text));
         let mut backlog = self.backlog.lock();
@@ -91,7 +101,7 @@ impl SiteFileDriver {
     }
 
     /// Writes the running site to the site file, but only if the file has never matched a revision.
-    pub(in crate::control) fn copy_first(&self, text: Option<&str>) {
+    pub(in crate::control) fn copy_first(&self, text: Option<&SiteSource>) {
         let schedule = self.schedule(text);
         self.submit_unless_slow(move |file| {
             if !file.was_copy() {
@@ -100,11 +110,11 @@ impl SiteFileDriver {
         });
     }
 
-    fn schedule(&self, text: Option<&str>) -> impl FnOnce(&mut SiteFile) + Send + use<> {
+    fn schedule(&self, text: Option<&SiteSource>) -> impl FnOnce(&mut SiteFile) + Send + use<> {
         let running = self.shared.site();
         let (site, revision) = (Arc::clone(&running.topology), running.revision);
-        let text = text.map(ToOwned::to_owned);
-        move |file| file.schedule(&site, revision, text.as_deref())
+        let text = text.cloned();
+        move |file| file.schedule(&site, revision, text)
     }
 
     /// Returns the newest revision that may be reported as programmed, so that a client that then reads the file finds
@@ -123,16 +133,15 @@ impl SiteFileDriver {
     pub(in crate::control) fn protect_edit(
         &self,
         site: Arc<Topology>,
-        is_whole: bool,
+        check: EditCheck,
         verdict: Result<Vec<String>, Failure>,
         reply: Reply<Vec<String>>,
     ) {
-        if self.busy_for() >= SLOW {
+        if check == EditCheck::Skip || self.busy_for() >= SLOW {
             return drop(reply.send(verdict));
         }
         self.submit(move |file| {
-            // A whole site may replace a refused file: that is how such a file is fixed.
-            let is_fix = is_whole && file.is_refused();
+            let is_fix = check == EditCheck::UnlessRefused && file.is_refused();
             drop(reply.send(if is_fix { verdict } else { file.protect_edit(&site).and(verdict) }));
         });
     }
@@ -143,7 +152,7 @@ impl SiteFileDriver {
     }
 
     /// Queues [`SiteFile::adopt`] on the site file thread.
-    pub(in crate::control) fn adopt(&self, text: String) {
+    pub(in crate::control) fn adopt(&self, text: SiteSource) {
         let running = self.shared.site();
         self.submit(move |file| file.adopt(&running, &text));
     }

@@ -69,11 +69,45 @@ fn newer_revision_overwrites_a_loaded_edit_whose_copy_is_pending() {
     let (_folder, mut file) = copied();
     let text = edit(&file, "edited");
 
-    file.schedule(&large_site("edited"), Revision(2), Some(&text));
+    file.schedule(&large_site("edited"), Revision(2), Some(SiteSource::File(text.into())));
     file.schedule(&large_site("three"), Revision(3), None);
     file.copy_due();
 
     assert!(holds(&file, "three"));
+}
+
+#[test]
+fn file_edited_back_during_a_reload_is_an_edit() {
+    let (_folder, mut file) = copied();
+    let previous = file.store.read().unwrap();
+    let loaded = SiteSource::File(edit(&file, "edited").into());
+    fs::write(file.store.path(), &previous).unwrap();
+
+    file.schedule(&large_site("edited"), Revision(2), Some(loaded));
+    file.copy_due();
+
+    assert_eq!(file.store.read().unwrap(), previous);
+    assert_eq!(file.shared.observed.lock().file, FileState::Edited);
+    assert_eq!(file.store.base_of(&previous), Some(Revision(2)), "it can be loaded in turn");
+}
+
+#[test]
+fn site_with_owners_is_exported_in_place_of_its_source() {
+    let text = "bridges: [{name: mine}]\n";
+    let site = "bridges: [{name: mine}, {name: net, owner: neutron}]";
+    let site = Arc::new(site::parse("test", site).unwrap());
+    for source in [SiteSource::File(text.into()), SiteSource::Applied(text.into())] {
+        let (_folder, mut file) = copied();
+        if matches!(source, SiteSource::File(_)) {
+            fs::write(file.store.path(), text).unwrap();
+        }
+
+        file.schedule(&site, Revision(2), Some(source));
+        file.copy_due();
+
+        assert_eq!(site::parse("test", &file.store.read().unwrap()).unwrap(), *site);
+        assert_eq!(file.shared.observed.lock().file, FileState::InForce);
+    }
 }
 
 #[test]

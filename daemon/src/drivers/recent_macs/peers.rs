@@ -54,11 +54,7 @@ async fn read(
     let mut request = v1::ListMacsRequest { page_size: PAGE_SIZE, ..Default::default() };
     loop {
         let call = Call {
-            caller: Caller {
-                name: shared.host.name.to_string(),
-                role: ApiRole::Viewer,
-                remote: None,
-            },
+            caller: Caller::new(shared.host.name.as_str(), ApiRole::Viewer),
             method: "/sluice.v1.GatewayState/ListMacs".to_owned(),
             request: request.encode_to_vec().into(),
         };

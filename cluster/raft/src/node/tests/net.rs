@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bridge_model::replicated::{
     Action, Answer, Author, Change, ClusterId, Edit, LogVersion, Member, MemberRole, NodeId,
-    Object, Presence, Purpose, Token, TokenDigest, WallTime,
+    Object, Presence, Purpose, Scope, Token, TokenDigest, WallTime,
 };
 use bridge_model::topology::{Bridge, Kind, ObjectRef};
 use parking_lot::Mutex;
@@ -143,7 +143,7 @@ pub(super) fn member(id: u64, role: MemberRole) -> Member {
 }
 
 pub(super) fn author() -> Author {
-    Author { name: "test".to_owned(), origin: String::new() }
+    Author::new("test", "")
 }
 
 pub(super) fn new_bridge(name: &str) -> Action {
@@ -237,7 +237,7 @@ impl Lab {
         let digest = TokenDigest([u8::try_from(self.named).unwrap(); 32]);
         let name = format!("token-{}", self.named);
         let (purpose, expires) = (Purpose::Join(role), WallTime(u64::MAX / 2));
-        let token = Token { digest, name, purpose, expires };
+        let token = Token { digest, name, purpose, expires, scope: Scope::default() };
         self.write(Action::Mint(token)).await.unwrap();
         let admitted = member(1000 + self.named, role);
         let proposed =

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bridge_model::replicated::{ClusterId, Etag, HistoryTruncated, Object, Record, Replicated};
 use bridge_model::topology::{Kind, ObjectRef};
-use bridge_model::types::Revision;
+use bridge_model::types::{Name, Revision};
 use prost::Message as _;
 use proto::{resource, v1};
 
@@ -22,6 +22,8 @@ const BATCH_BYTES: usize = 32 << 10;
 pub(super) struct Cursor {
     /// The kinds of object to watch. Empty means all.
     kinds: BTreeSet<Kind>,
+    /// The owner whose objects to watch. `None` means all objects.
+    owner: Option<Name>,
     cluster: ClusterId,
     position: Position,
 }
@@ -64,7 +66,12 @@ impl Cursor {
             state.history.since(start)?;
             Position::Following { next: start, sent: 0 }
         };
-        Ok(Self { kinds, cluster: state.cluster, position })
+        Ok(Self { kinds, owner: None, cluster: state.cluster, position })
+    }
+
+    /// Limits the events to the objects of one owner, if one is given.
+    pub(super) fn of_owner(self, owner: Option<Name>) -> Self {
+        Self { owner, ..self }
     }
 
     /// The newest completely sent revision. Valid once [`Self::advance`] returns no more events.
@@ -126,6 +133,11 @@ impl Cursor {
         self.kinds.is_empty() || self.kinds.contains(&object.kind)
     }
 
+    /// Returns the object if it has the watched owner.
+    fn owned<'a>(&self, object: Option<&'a Object>) -> Option<&'a Object> {
+        object.filter(|object| self.owner.is_none() || object.owner() == self.owner.as_ref())
+    }
+
     /// Adds the changes of `records`, skipping the first `sent`. Returns the position to resume from if the batch fills
     /// up.
     fn follow(&self, records: &[Arc<Record>], sent: usize, batch: &mut Batch) -> Option<Position> {
@@ -133,14 +145,18 @@ impl Cursor {
         for record in records {
             let changes = record.objects.iter().enumerate().skip(std::mem::take(&mut skipped));
             for (index, change) in changes.filter(|(_, change)| self.wants(&change.object)) {
+                let after = self.owned(change.after.as_ref());
+                if after.is_none() && self.owned(change.before.as_ref()).is_none() {
+                    continue;
+                }
                 if batch.is_full() {
                     return Some(Position::Following { next: record.revision, sent: index });
                 }
-                let resource = change.after.as_ref().map_or_else(
+                let resource = after.map_or_else(
                     || v1::Resource { name: change.object.to_string(), ..Default::default() },
                     |object| tagged(object, record.revision),
                 );
-                let removed = change.after.is_none();
+                let removed = after.is_none();
                 let resource = Some(resource);
                 batch.push(v1::WatchEvent { resource, removed, ..event(record.revision) });
             }
@@ -171,10 +187,13 @@ impl Cursor {
                 }
                 let resource = match version {
                     Version::Current(changed) => {
-                        state.topology.object(name).map(|object| tagged(&object, changed))
+                        let object = state.topology.object(name);
+                        self.owned(object.as_ref()).map(|object| tagged(object, changed))
                     }
                     // The object has changed since the listed revision, so any etag for this version is stale.
-                    Version::Replaced(object) => object.map(|object| tagged(object, revision)),
+                    Version::Replaced(object) => {
+                        self.owned(object).map(|object| tagged(object, revision))
+                    }
                 };
                 if resource.is_some() {
                     batch.push(v1::WatchEvent { resource, ..resync.clone() });
