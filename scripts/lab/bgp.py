@@ -1,6 +1,7 @@
 """BGP speakers that are not ours: FRR with a configuration file, and GoBGP."""
 
 import json
+import os
 import pathlib
 import shutil
 import subprocess
@@ -10,13 +11,29 @@ from .fabric import Leg
 from .netns import PATIENCE, Lab, LabError, run, run_ahead, wait_listening
 
 ASN = 65000
+# A folder into which another release of FRR and its libraries are unpacked; unset for the installed one.
+_OTHER_FRR = os.environ.get("SLUICE_LAB_FRR")
+_FRR_ROOT = pathlib.Path(_OTHER_FRR or "/")
+
+
+def _program(path: str) -> list[str]:
+    """The command that runs one of FRR's programs. Another release needs its own libraries, and so its own loader."""
+    if not _OTHER_FRR:
+        return [str(_FRR_ROOT / path)]
+    loader = next(_FRR_ROOT.glob("usr/lib/*/ld-linux-*"), None)
+    if loader is None:
+        raise LabError(f"SLUICE_LAB_FRR: {_FRR_ROOT} has no dynamic loader; unpack libc6 there too")
+    return [str(loader), "--library-path", f"{loader.parent}:{loader.parent}/frr", str(_FRR_ROOT / path)]
 
 
 class Router:
     """FRR in a namespace, started and configured as its service does it."""
 
     def __init__(self, lab: Lab, namespace: str, name: str, daemons: tuple[str, ...] = ("zebra", "bfdd", "bgpd")) -> None:
-        self._lab, self.namespace, self._names = lab, namespace, daemons
+        self._lab, self.namespace = lab, namespace
+        # In FRR 10, zebra and staticd get their configuration from mgmtd.
+        self._has_mgmtd = (_FRR_ROOT / "usr/lib/frr/mgmtd").exists()
+        self._names = ("mgmtd", *daemons) if self._has_mgmtd else daemons
         # FRR's user may not enter the run's folder.
         self.folder = pathlib.Path(f"{lab.folder}-frr-{name}")
         self.folder.mkdir()
@@ -40,10 +57,17 @@ class Router:
         vty, log = self.folder / f"{name}.vty", self.folder / f"{name}.log"
         vty.unlink(missing_ok=True)
         # zebra's buffer is that of Debian's /etc/frr/daemons.
-        own = {"zebra": ("-s", "90000000"), "bfdd": ("--bfdctl", f"{self.folder}/bfdd.sock")}.get(name, ())
+        own = ["-s", "90000000"] if name == "zebra" else []
+        command = [*_program(f"usr/lib/frr/{name}"), *own]
+        if self._has_mgmtd:
+            # mgmtd's sockets and the state files have fixed paths. `ip netns exec` keeps these mounts to the one process.
+            mounts = "".join(f'mount -o bind,X-mount.mkdir "$0" {path}; ' for path in ("/run/frr", "/var/lib/frr"))
+            command = ["sh", "-ec", f'{mounts}exec "$@"', str(self.folder), *command]
+        else:
+            command += ["-f", "/dev/null", *(["--bfdctl", f"{self.folder}/bfdd.sock"] if name == "bfdd" else [])]
         with log.open("ab") as output:
             self.daemons[name] = self._lab.spawn(
-                self.namespace, f"/usr/lib/frr/{name}", *own, "-f", "/dev/null", "-P", 0, "--vty_socket", self.folder,
+                self.namespace, *command, "-P", 0, "--vty_socket", self.folder,
                 "-z", self.folder / "zserv.api", "-i", self.folder / f"{name}.pid", "--log", "stdout",
                 stdout=output, stderr=output)
         run_ahead(self.daemons[name].pid)
@@ -65,7 +89,8 @@ class Router:
         return self._vtysh(*(word for command in commands for word in ("-c", command)))
 
     def _vtysh(self, *arguments: str) -> str:
-        return str(run("vtysh", "--vty_socket", self.folder, "--config_dir", self.folder, *arguments, timeout=300).stdout)
+        options = ("--vty_socket", self.folder, "--config_dir", self.folder)
+        return str(run(*_program("usr/bin/vtysh"), *options, *arguments, timeout=300).stdout)
 
 
 class GoBgp:

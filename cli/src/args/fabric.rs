@@ -61,6 +61,9 @@ pub(crate) struct Frr {
     /// The neighbours are in other ASes (eBGP)
     #[arg(long)]
     pub(crate) external: bool,
+    /// Leave out BFD, for neighbours that do not run it
+    #[arg(long)]
+    pub(crate) no_bfd: bool,
     #[command(flatten)]
     pub(crate) hosts: Hosts,
 }

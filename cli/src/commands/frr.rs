@@ -105,8 +105,10 @@ fn configuration(host: &Host, taps: &Taps, given: &Frr) -> Result<String, Failur
     lines.push("ip nht resolve-via-default".to_owned());
     // Advertise only local routes, so that the host does not become a transit path between two leaves.
     lines.push("bgp as-path access-list own seq 5 permit ^$".to_owned());
-    let timers = ["receive-interval 100", "transmit-interval 100"].map(str::to_owned);
-    lines.extend(section("bfd", section("profile fabric", timers, "exit"), "exit"));
+    if !given.no_bfd {
+        let timers = ["receive-interval 100", "transmit-interval 100"].map(str::to_owned);
+        lines.extend(section("bfd", section("profile fabric", timers, "exit"), "exit"));
+    }
     let routed = own.is_none_or(|address| address.prefix_len() == 32).then_some(vtep.into());
     let networks = routed.into_iter().chain(host.anycast_vtep.filter(IpAddr::is_ipv4));
     lines.extend(router(given, vtep, networks));
@@ -124,9 +126,13 @@ fn router(given: &Frr, id: Ipv4Addr, networks: impl Iterator<Item = IpAddr>) -> 
             "neighbor fabric remote-as {}",
             if given.external { "external" } else { "internal" }
         ),
-        "neighbor fabric bfd".to_owned(),
-        "neighbor fabric bfd profile fabric".to_owned(),
     ];
+    // FRR 10.3 opens no session while its BFD is down, which it always is with a neighbour that runs none.
+    if !given.no_bfd {
+        lines.extend(
+            ["neighbor fabric bfd", "neighbor fabric bfd profile fabric"].map(str::to_owned),
+        );
+    }
     lines.extend(given.neighbors.iter().map(|neighbor| match neighbor.parse::<IpAddr>() {
         Ok(address) => format!("neighbor {address} peer-group fabric"),
         Err(_) => format!("neighbor {neighbor} interface v6only peer-group fabric"),
@@ -147,4 +153,30 @@ fn section(head: &str, body: impl IntoIterator<Item = String>, end: &str) -> Vec
 
 const fn family(address: IpAddr) -> &'static str {
     if address.is_ipv4() { "ip" } else { "ipv6" }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Command {
+        #[command(flatten)]
+        frr: Frr,
+    }
+
+    #[test]
+    fn bfd_is_on_unless_it_is_turned_off() {
+        let text = "hosts: [{name: a, vtep: 192.0.2.1, \
+                    underlay: [{interface: up0, addresses: 192.0.2.1/24, kernel: tap0}]}]";
+        let site = bridge_model::site::parse("site.yaml", text).unwrap();
+        let taps = Taps::from([("tap0".to_owned(), "tap0".to_owned())]);
+        for (option, has_bfd) in [("--external", true), ("--no-bfd", false)] {
+            let given = Command::parse_from(["frr", "--asn=1", "--neighbor=tap0", option]).frr;
+            let printed = configuration(&site.hosts["a"], &taps, &given).unwrap();
+            assert_eq!(printed.contains("bfd"), has_bfd, "{printed}");
+        }
+    }
 }
