@@ -67,8 +67,10 @@ def _reflection(report, trio, folder):
             return opened.read()
 
     credentials = grpc.ssl_channel_credentials(file("ca.crt"), file("me.key"), file("me.crt"))
-    with inside(trio.spaces["gw-b"]), grpc.secure_channel(trio.endpoint("gw-a"),
-                                                          credentials) as channel:
+    # One channel over all members, by the name that their certificates share.
+    target = "ipv4:" + ",".join(trio.endpoint(gateway.name) for gateway in trio)
+    options = [("grpc.ssl_target_name_override", "sluice-api")]
+    with inside(trio.spaces["gw-b"]), grpc.secure_channel(target, credentials, options) as channel:
         call = channel.stream_stream(_REFLECTION, lambda octets: octets, lambda octets: octets)
         try:
             # list_services = 7, then file_containing_symbol = 4

@@ -13,13 +13,16 @@ from ..ovn import OVN_PACKAGES
 from ..parts import Part, Weight
 from ..report import Report
 from ..tally import Place, Tally, Way
+from . import link_readiness
+from .ovn_external import quiet_server
 from .ovn_pair import OvnPair, block
-from .pair import GATEWAYS, VID
+from .pair import GATEWAYS, VID, WITNESS
 
 PART = Part(weight=Weight.LONGEST, packages=OVN_PACKAGES, command="soak fabric")
 _UNIT = Path(__file__).parents[3] / "packaging" / "sluiced.service"
 # Until a gateway gives its controller up.
 _LOST_SECONDS = 20 + PATIENCE
+_TIMEOUT = 7
 
 
 def run(report: Report) -> None:
@@ -29,6 +32,7 @@ def run(report: Report) -> None:
         _confine(report, pair)
         pair.form()
         _guests(report, pair)
+        quiet_server(pair, "hv-2")
         _bad_rows(report, pair)
         _new_database(report, pair)
         _silent_controller(report, pair)
@@ -77,9 +81,13 @@ def _guests(report: Report, pair: OvnPair) -> None:
     # The frames may have gone by the other gateway, which has its own controller.
     report.check("`sluice fabric` shows the hypervisors and the guests", wait_until(lambda: not missing(), PATIENCE, 0.2),
                  missing())
-    for name in ("hv-2", "hv-3"):
-        pair.chassis[name].unplug()
+    pair.chassis["hv-3"].unplug()
+    # As in a live migration, the port is never unbound.
+    pair.central.nbctl("lsp-set-options", "vm-2", "requested-chassis=hv-2,hv-3")
     pair.chassis["hv-3"].plug("vm-2")
+    wait_until(lambda: pair.central.find("port_binding", "additional_chassis", "logical_port=vm-2"), PATIENCE, 0.1)
+    pair.central.nbctl("lsp-set-options", "vm-2", "requested-chassis=hv-3")
+    pair.chassis["hv-2"].unplug()
     report.check("a guest migrates in silence: the gateway hears of it from OVN",
                  gateway.wait_mac(numbered.address(12), f"@{pair.hypervisors['hv-3'].v4}"), gateway.macs())
     pair.reaches("at its new place", "hv-3", 12)
@@ -153,6 +161,9 @@ def _reused_vni(report: Report, pair: OvnPair) -> None:
     vni = create("old")
     pair.reaches("a second network", "hv-2", 14, vids["old"])
     report.check("a bridge that is in no network is a condition", first.wait_reason("CONTROLLER_PROBLEM"), first.reasons())
+    _unbound(report, pair, f"gw2/{vids['new']}")
+    link_readiness.expect(pair, "a link that OVN has bound is ready, with OVN's VNI", f"gw/{vids['old']}",
+                          *(("", name, vni) for name in GATEWAYS))
     behind = _forwarder(pair, vids["old"])
     (informed,) = set(GATEWAYS) - {behind}
     execute("ip", "-n", pair.stations, "link", "set", behind, "down")
@@ -169,6 +180,9 @@ def _reused_vni(report: Report, pair: OvnPair) -> None:
     }, {"old": Place(pair.segment, "server", vids["old"]), "server": Place(pair.stations, informed, vids["new"]),
         "old server": Place(pair.stations, "server", vids["old"]), "guest": Place(pair.stations, "hv-2")})
     report.check("OVN gives the VNI to the next network", create("new") == vni)
+    done = link_readiness.ask(pair, WITNESS, "wait", "--for=ready", f"vlanLinks/gw2/{vids['new']}",
+                              "--timeout", f"{PATIENCE:.0f}s")
+    report.check("`wait` ends when OVN has bound the link", f"forwarder {informed}   VNI {vni}" in done.stdout, done)
     report.check("the new network works while a gateway is behind", streams.wait_flow(2, PATIENCE, streams.mark()))
     report.check("that gateway leaves the old VLAN to the other", _leaves(pair, behind, vids["old"]))
     start()
@@ -182,6 +196,14 @@ def _reused_vni(report: Report, pair: OvnPair) -> None:
     report.check("a logical switch goes with its VLAN link", wait_until(
         lambda: all(set(vtep.ctl("list-ls").split()) == {"new", "web", f"sluice-heartbeat:{name}"}
                     for name, vtep in pair.vteps.items()), PATIENCE, 0.2))
+
+
+def _unbound(report: Report, pair: OvnPair, link: str) -> None:
+    link_readiness.expect(pair, "its link is not ready", link, *(("NOT_BOUND", name, None) for name in GATEWAYS))
+    done = link_readiness.ask(pair, WITNESS, "wait", "--for=ready", f"vlanLinks/{link}", "--timeout", "500ms")
+    report.check("and `wait` times out", done.returncode == _TIMEOUT, done)
+    said = pair.gateways[GATEWAYS[0]].said("describe", "bridges/new")
+    report.check("BRIDGE_SPLIT points to OVN, and not to `vni`", "OVN has not bound" in said and "et `vni`" not in said, said)
 
 
 def _pinned_vni(pair: OvnPair) -> None:

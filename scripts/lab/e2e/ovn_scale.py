@@ -36,7 +36,7 @@ def run(report: Report) -> None:
 
 
 def _measure(report: Report, count: int) -> dict[str, float]:
-    """From the moment at which the full database can be reached until all its MACs are in the MAC table."""
+    """From the moment at which the full database can be reached until the gateway has all its MACs."""
     with Lab() as lab:
         space = lab.namespace("gw")
         leg = Fabric(lab).attach("gw", 1, space, capture=False)
@@ -56,11 +56,12 @@ def _measure(report: Report, count: int) -> dict[str, float]:
         gateway.wait_programmed()
         before, macs = _usage(gateway), count * _MACS_PER_VNI
         link.symlink_to(socket)
-        converged = wait_until(lambda: gateway.json("fabric", check=False).get("activeMacCount") == macs, 300, count / 4000)
+        converged = wait_until(lambda: gateway.json("fabric", check=False).get("remoteMacCount") == macs, 300, count / 4000)
         after = _usage(gateway)
-        report.check(f"{count} VNIs: {macs} MACs are in use, the last one behind its hypervisor",
-                     converged and [entry["port"] for entry in gateway.macs(mac=_mac(count, _MACS_PER_VNI - 1))]
-                     == [f"@{_vtep(_HYPERVISORS - 1)}"], gateway.said("status")[:2000])
+        ready = gateway.cli("wait", "--for=ready", "--timeout", "1s", check=False)
+        # No hypervisor exists, so none answers ARP.
+        report.check(f"{count} VNIs: {macs} MACs are known, and the links lack only their tunnels",
+                     converged and "NO_TUNNEL" in ready.stderr, (ready, gateway.said("status")[:2000]))
         return {unit: after[unit] - before[unit] for unit in after}
 
 

@@ -11,11 +11,13 @@ from ..capture import Port
 from ..netns import PATIENCE, held_up, wait_until
 from ..netns import run as execute
 from ..timers import LEASE_SECONDS
-from .pair import COMPUTE, GATEWAYS, VID, WITNESS, Pair
+from . import link_readiness
+from .pair import COMPUTE, GATEWAYS, VID, VNI, WITNESS, Pair
 
 _SERVER, _VM = 210, 211
 _RARP = 0x8035
 _PROBLEMS = 12
+_LINK = f"gw/{VID}"
 _HOLD_SECONDS = 3 + LEASE_SECONDS
 
 
@@ -40,6 +42,7 @@ def _management_lost(report, pair):
     """The witness no longer hears the forwarder, and the other gateway does."""
     wait_until(pair.is_redundant, 30, 0.1)
     name = pair.holder()
+    link_readiness.expect(pair, "all members say that the link is ready", _LINK, ("", name, VNI))
     pair.management.cut(name)
     pair.gateways[COMPUTE].wait_reason("MEMBER_SILENT")
     time.sleep(_HOLD_SECONDS)
@@ -65,6 +68,7 @@ def _stalled_worker(report, pair):
         done = _on_witness(pair, "status", "--all-hosts")
         report.check("and names the VLAN",
                      done.returncode == _PROBLEMS and f"no gateway forwards VLAN {VID}" in done.stdout, done)
+        link_readiness.expect(pair, "the link is not ready", _LINK, ("TRUNK_DOWN", "", None), ("NO_FORWARDER", "", None))
     report.check("the alarm ends with the stall", pair.gateways[COMPUTE].wait_reason("VLANS_DOWN", there=False)
                  and wait_until(lambda: health() == "HEALTH_OK", 30, 0.2), health())
     pair.settle()
@@ -94,6 +98,7 @@ def _silent_end_hosts(report, pair):
     start = pair.stop(new.name)
     report.check("a server and a VM behind an external VTEP talk while the backup is down",
                  wait_until(have_spoken, 30, 0.2))
+    link_readiness.expect(pair, "the link is ready without its backup", _LINK, ("", old.name, VNI), without=[new.name])
     start()
     report.check("the backup returns and stores both MACs", wait_until(are_stored, 30, 0.2))
     start_witness, start_new, _ = (pair.kill(name) for name in (WITNESS, new.name, old.name))

@@ -185,7 +185,7 @@ fn link_of_an_ovn_zone_is_ready_only_once_ovn_has_bound_its_vni() {
     let of_web = |vni| [(name("web"), Vni::new(vni).unwrap())].into();
     let state = |site: &str, learned: Learned, is_down| {
         with_gateways(site, |a, _| {
-            (a.view.fabric, a.is_controller_down) = (learned.into(), is_down)
+            (a.view.fabric, a.is_controller_down) = (learned.into(), is_down);
         })
     };
     let bound = |vni| Learned { bound: of_web(vni), ..Learned::default() };
