@@ -73,7 +73,7 @@ impl Peer {
         self.paths.len() > 1
     }
 
-    fn is_session_up(&self) -> bool {
+    pub(super) fn is_session_up(&self) -> bool {
         self.watch.as_ref().is_some_and(|watch| watch.session().state() == State::Up)
     }
 

@@ -1,16 +1,16 @@
 //! Tests whether the underlay passes frames in both directions, by the replies of any next hop. A gateway compares the
 //! result with that of its siblings.
 //!
-//! Replies to all solicitations count. The test sends its own only after a second without any, so its result is equally
-//! fresh however many next hops there are, and however seldom each is checked.
+//! Most replies come from the [watch of next hops](super::next_hop_watch). That slows down with their number and skips
+//! peers with BFD, so the test sends solicitations of its own after a second without any reply.
 
 use std::net::IpAddr;
 use std::time::Duration;
 
 use bridge_model::types::UnderlayId;
-use wire::bfd::State;
 
 use super::discovery::Recipient;
+use super::peer::Peer;
 use super::{Machine, Timer};
 
 /// How long a reply counts.
@@ -54,8 +54,7 @@ impl Machine {
             return None;
         }
         let has_reply = self.reach.last_reply.is_some_and(|at| now < at + LIFETIME);
-        let mut watches = self.peers.iter().filter_map(|peer| peer.watch.as_ref());
-        (has_reply || watches.all(|one| one.session().state() != State::Up)).then_some(has_reply)
+        (has_reply || !self.peers.iter().any(Peer::is_session_up)).then_some(has_reply)
     }
 
     /// Handles the expiry of the test's timer, and returns its next deadline.
