@@ -171,7 +171,7 @@ mod tests {
     fn bfd_is_on_unless_it_is_turned_off() {
         let text = "hosts: [{name: a, vtep: 192.0.2.1, \
                     underlay: [{interface: up0, addresses: 192.0.2.1/24, kernel: tap0}]}]";
-        let site = bridge_model::site::parse("site.yaml", text).unwrap();
+        let site = site::parse("site.yaml", text).unwrap();
         let taps = Taps::from([("tap0".to_owned(), "tap0".to_owned())]);
         for (option, has_bfd) in [("--external", true), ("--no-bfd", false)] {
             let given = Command::parse_from(["frr", "--asn=1", "--neighbor=tap0", option]).frr;

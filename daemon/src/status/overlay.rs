@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bridge_model::compile::{BridgePortRoute, PathTable, PeerTable};
 use bridge_model::text::abridge;
-use bridge_model::types::{Name, UnderlayId};
+use bridge_model::types::Name;
 use protocols::underlay::{NeighborState, NeighborView, PathView};
 
 use super::{HOST, lags};

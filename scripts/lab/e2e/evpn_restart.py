@@ -51,7 +51,7 @@ def _restarts(report: Report, lab: Lab, has_bfd: bool) -> None:
         gateway.restart()
         is_back = wait_until(lambda before=before: _sessions(leaf) > before and is_up(gateway), 2 * PATIENCE, 0.3)
         report.check(f"FRR {release}: EVPN returns after the daemon was {how}", is_back,
-                     frr.tell("show bgp summary failed", "show bfd peers") + leaf.tell("show bgp summary failed", "show bfd peers"))
+                     "".join(router.tell("show bgp summary failed", "show bfd peers") for router in (frr, leaf)))
         if not is_back:
             return
 

@@ -178,7 +178,7 @@ def run(report: Report) -> None:
         report.check("servers reach machines through tunnels over IPv4 and IPv6", net.forwards(), net.status())
         report.check("the VTEP answers ping", net.answers_ping(), net.status())
         _spread(report, net)
-        report.check("the status is OK", wait_until(lambda: net.gateway.cli("status", check=False).returncode == 0, PATIENCE, 0.2),
-                     net.status())
+        is_ok = wait_until(lambda: net.gateway.cli("status", check=False).returncode == 0, PATIENCE, 0.2)
+        report.check("the status is OK", is_ok, net.status())
         _faults(report, net)
         _restart(report, net)
