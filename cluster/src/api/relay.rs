@@ -18,7 +18,7 @@ use axum::extract::{Request as HttpRequest, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use bridge_model::nearest::nearest;
-use bridge_model::replicated::{Member, NodeId};
+use bridge_model::replicated::{ApiRole, Member, NodeId};
 use bridge_model::text::Quoted;
 use bridge_model::types::Name;
 use cluster_security::{Caller, methods, roles};
@@ -103,11 +103,15 @@ impl Relay {
         host.is_empty() || host == self.backend.options().name.as_str()
     }
 
-    async fn forward(&self, host: &str, call: Call) -> Result<Bytes, Status> {
+    async fn forward(&self, host: &str, mut call: Call) -> Result<Bytes, Status> {
         if !methods::is_relayed(&call.method) {
             return Err(not_relayed(&call.method).into());
         }
         roles::authorise(&call.method, &call.caller)?;
+        // The other member learns only the role, and must not show a limited credential what only that role may see.
+        if call.caller.scope.is_limited() {
+            call.caller.role = ApiRole::Viewer;
+        }
         if call.request.len() > RELAYED_REQUEST_BYTES {
             let limit = RELAYED_REQUEST_BYTES >> 10;
             let message = format!("the request exceeds the {limit} KiB that members relay");

@@ -92,6 +92,12 @@ async fn relayed_reads_use_the_clients_role_and_explain_failures() {
         assert_eq!(refusal(from, role, "gw-a", STATUS).await.message, seen);
     }
 
+    let mut limited = alice(ApiRole::Provisioner);
+    limited.scope.gateway_bridges.insert(name("gw"));
+    let target = ReadTarget { caller: &limited, host: "gw-a", method: STATUS };
+    let seen = of_witness.relay().read::<v1::Status>(target, &v1::GetStatusRequest {}).await;
+    assert_eq!(seen.unwrap_err().message(), "alice via w-1 viewer");
+
     for (host, method, reason, words) in [
         ("gw-z", STATUS, ErrorReason::ResourceNotFound, "no member \"gw-z\""),
         ("w-1", STATUS, ErrorReason::FieldInvalid, "w-1 is a witness"),

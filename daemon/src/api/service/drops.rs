@@ -30,7 +30,9 @@ const fn severity_rank(severity: Severity) -> u8 {
 
 /// Cuts each sample after its Ethernet header and tags, unless `caller` could also see frames through a mirror.
 pub(super) fn hide_payloads(response: &mut v1::ListDropsResponse, caller: Option<&Caller>) {
-    if caller.is_some_and(|caller| caller.role >= ApiRole::Provisioner) {
+    if caller
+        .is_some_and(|caller| caller.role >= ApiRole::Provisioner && !caller.scope.is_limited())
+    {
         return;
     }
     for sample in response.drops.iter_mut().filter_map(|line| line.sample.as_mut()) {
@@ -166,17 +168,20 @@ pub(super) fn drops(
 mod tests {
     use super::*;
 
-    fn visible(frame: &[u8], role: Option<ApiRole>) -> usize {
+    fn visible(frame: &[u8], caller: Option<&Caller>) -> usize {
         let sample = Some(v1::FrameSample { octets: frame.to_vec().into(), ..Default::default() });
         let drops = vec![v1::Drop { sample, ..Default::default() }];
         let mut response = v1::ListDropsResponse { drops, ..Default::default() };
-        let caller = role.map(|role| Caller { role, ..Caller::local("test") });
-        hide_payloads(&mut response, caller.as_ref());
+        hide_payloads(&mut response, caller);
         response.drops[0].sample.as_ref().unwrap().octets.len()
     }
 
     #[test]
     fn viewer_sees_a_sample_only_up_to_the_end_of_its_tags() {
+        let viewer = Caller::new("test", ApiRole::Viewer);
+        let provisioner = Caller::new("test", ApiRole::Provisioner);
+        let mut limited = provisioner.clone();
+        limited.scope.vids = Some(VlanSet::all());
         for (tags, header_len) in [
             (&[][..], 14),
             (&[0x81, 0, 0, 9][..], 18),
@@ -184,10 +189,11 @@ mod tests {
         ] {
             let frame = [&[2_u8; 12][..], tags, &[8, 0][..], &[0x55; 50][..]].concat();
 
-            assert_eq!(visible(&frame, Some(ApiRole::Viewer)), header_len);
+            assert_eq!(visible(&frame, Some(&viewer)), header_len);
+            assert_eq!(visible(&frame, Some(&limited)), header_len);
             assert_eq!(visible(&frame, None), header_len);
-            assert_eq!(visible(&frame, Some(ApiRole::Provisioner)), frame.len());
+            assert_eq!(visible(&frame, Some(&provisioner)), frame.len());
         }
-        assert_eq!(visible(&[2; 5], Some(ApiRole::Viewer)), 5);
+        assert_eq!(visible(&[2; 5], Some(&viewer)), 5);
     }
 }
