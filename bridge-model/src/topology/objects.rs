@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::{MacPolicy, Mirror, NativeEgress, RateLimit, Seed, VlanSet};
 use crate::compile::{MacLimit, StormLimits};
 use crate::site::groups::{ATTACHMENT, BINDING, LINK_VIDS, MAC_LIMIT};
-use crate::site::keys::{Group, Key, Mapping, site_keys};
+use crate::site::keys::{Group, Key, site_keys};
 use crate::site::overlay::GROUP;
 use crate::site::rate_limit::RATE_LIMIT;
 use crate::site::seed::SEED;

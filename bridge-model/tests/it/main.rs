@@ -36,6 +36,7 @@ mod overlay_sites;
 mod port_modes;
 #[cfg(test)]
 mod rate_limits;
+#[cfg(test)]
 mod replicated;
 #[cfg(test)]
 mod reserved;

@@ -1,6 +1,7 @@
 //! Parses and formats bit rates.
 
 use std::fmt;
+use std::num::NonZeroU64;
 use std::str::FromStr;
 
 use super::{Decimal, Quoted, parse_number};
@@ -16,7 +17,7 @@ const PER_SECOND: [&str; 5] = ["", "ps", "/s", "/sec", "/second"];
 
 /// A rate from 1 kbit/s to 1 Tbit/s.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct BitRate(u64);
+pub struct BitRate(NonZeroU64);
 
 /// The text or number is not a [`BitRate`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -43,15 +44,14 @@ impl BitRate {
 
     /// Creates a rate, checking its range.
     pub fn new(bits_per_second: u64) -> Result<Self, InvalidBitRate> {
-        if (Self::MIN..=Self::MAX).contains(&bits_per_second) {
-            Ok(Self(bits_per_second))
-        } else {
-            Err(InvalidBitRate::OutOfRange(bits_per_second.into()))
+        match NonZeroU64::new(bits_per_second) {
+            Some(bits) if (Self::MIN..=Self::MAX).contains(&bits_per_second) => Ok(Self(bits)),
+            _ => Err(InvalidBitRate::OutOfRange(bits_per_second.into())),
         }
     }
 
     pub const fn bits_per_second(self) -> u64 {
-        self.0
+        self.0.get()
     }
 }
 
@@ -92,11 +92,11 @@ impl FromStr for BitRate {
 /// Writes the exact rate with the largest prefix that fits: `100Mbit/s`, `2.5Gbit/s`.
 impl fmt::Display for BitRate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [.., smallest] = PREFIXES;
+        let (bits, [.., smallest]) = (self.0.get(), PREFIXES);
         let (prefix, factor) =
-            PREFIXES.into_iter().find(|(_, factor)| *factor <= self.0).unwrap_or(smallest);
+            PREFIXES.into_iter().find(|(_, factor)| *factor <= bits).unwrap_or(smallest);
         let digits = factor.ilog10() as usize;
-        let number = format!("{}.{:0digits$}", self.0 / factor, self.0 % factor);
+        let number = format!("{}.{:0digits$}", bits / factor, bits % factor);
         write!(f, "{}{prefix}bit/s", number.trim_end_matches('0').trim_end_matches('.'))
     }
 }
