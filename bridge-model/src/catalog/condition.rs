@@ -277,7 +277,7 @@ conditions! {
         remedy: "Set `vni` on the bridge, and put the hosts into one of `tunnelZones`. If OVN has not bound the bridge, add its `vtep` ports there instead.";
     SiteFileEdited = "SITE_FILE_EDITED", Warning,
         meaning: "The site file was edited on disk and has not been loaded.",
-        effect: "The gateway keeps its previous configuration. Changes are refused so that the edit is not lost.",
+        effect: "The gateway keeps its previous configuration. Changes are refused so that the edit is not lost, except an owner's changes to its own objects.",
         remedy: "Load the file with `systemctl reload sluiced` (SIGHUP).";
     SiteFileMissing = "SITE_FILE_MISSING", Warning,
         meaning: "This host has neither a site file nor a site that it can run.",

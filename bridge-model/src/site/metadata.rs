@@ -42,7 +42,7 @@ fn description(errors: &mut Errors, node: &Node) -> Option<String> {
 }
 
 fn labels(errors: &mut Errors, node: &Node) -> Option<BTreeMap<String, String>> {
-    const HELP: &str = "write short keys and values: {rack: r4, owner: netops}";
+    const HELP: &str = "write short keys and values: {rack: r4, team: netops}";
     let pairs: Vec<(&str, &str)> = match &node.value {
         Value::Map(entries) => {
             if let Err(error) = Metadata::check_label_count(entries.len()) {
@@ -54,7 +54,7 @@ fn labels(errors: &mut Errors, node: &Node) -> Option<BTreeMap<String, String>> 
             });
             pairs.collect::<Option<_>>()?
         }
-        // Accept the form that tables print: `rack=r4,owner=netops`.
+        // Accept the form that tables print: `rack=r4,team=netops`.
         Value::Scalar(text) if text.split(',').all(|pair| pair.contains('=')) => {
             if let Err(error) = Metadata::check_label_count(text.split(',').count()) {
                 return refuse(errors, node, error, "remove some");

@@ -83,7 +83,7 @@ pub(super) const fn error(reason: ErrorReason) -> Option<(&'static str, &'static
             "See `sluice history` for the revisions that are kept. A watch has to start again with a listing (revision 0).",
         ),
         ErrorReason::TrialPending => (
-            "A commit-confirmed change is pending, and no other change is accepted meanwhile.",
+            "A commit-confirmed change is pending, and meanwhile only other owners may change their own objects.",
             "Keep it with `sluice confirm`, or undo it with `sluice rollback`, then repeat.",
         ),
         ErrorReason::NothingToConfirm => (
