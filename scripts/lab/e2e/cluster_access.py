@@ -14,7 +14,7 @@ from .trio import Trio
 
 PART = Part(weight=Weight.LONGEST)
 BRIDGE = "bridges:\n  - {name: %s}\n"
-DENIED, OK = 8, 0
+DENIED, CONFLICT, OK = 8, 4, 0
 SHORTEST_SECONDS = 60  # of the life of a certificate
 
 
@@ -26,6 +26,7 @@ def run(report):
         _roles(report, trio)
         _tokens(report, trio)
         _audit(report, trio)
+        _owners(report, trio)
         _expired(report, trio, made, files)
 
 
@@ -147,6 +148,39 @@ def _tokens(report, trio):
     trio.hashes_equal()  # a token is no part of the site, so `sluice wait` does not cover it
     after = trio.remote("gw-c", "get", "bridges", files=files, token_file=path)
     report.check("revoked, it is refused", after.returncode == DENIED, after.stderr)
+
+
+def _owners(report, trio):
+    local = trio.any()
+    local.cli("create", "gatewayBridge", "rack")
+    mine = local.cli("export").stdout
+    secret = local.cli("cluster", "token", "--api", "provisioner", "--name", "robot", "--owner", "robot",
+                       "--kinds", "bridges,vlanLinks", "--vids", "700-709").stdout
+    path = trio.lab.path("robot-token")
+    with open(path, "w", encoding="utf-8") as file:
+        file.write(secret)
+    robot = {"files": trio.certificate("for-the-robot", "viewer"), "token_file": path}
+    person = {"files": trio.certificate("person", "admin")}
+    trio.hashes_equal()
+
+    def code(who, *words, **more):
+        done = trio.remote("gw-b", *words, **who, **more)
+        return OK if done.returncode == 7 else done.returncode
+
+    codes = [code(robot, "create", "vlans", "rack/700-701"), code(robot, "create", "vlans", "rack/710"),
+             code(robot, "delete", "gatewayBridges/rack", "--force")]
+    report.check("a limited token creates its VLANs, and nothing else even by force",
+                 codes == [OK, DENIED, DENIED], codes)
+    codes = [code(person, "apply", "--prune", "-f", "-", text=mine), code(person, "delete", "vlans", "rack/700"),
+             code(person, "delete", "vlans", "rack/701", "--owner", "robot")]
+    trio.hashes_equal()
+    left = local.cli("get", "vlans", "--owner", "robot", "-o", "name").stdout.split()
+    report.check("a person's prune and delete leave the owner's VLANs, unless the person acts as that owner",
+                 (codes, left) == ([OK, CONFLICT, OK], ["vlanLinks/rack/700"]), (codes, left))
+    listed = local.cli("cluster", "tokens").stdout
+    report.check("the token is listed with its limits and without its secret",
+                 "owner=robot kinds=bridges,vlanLinks vids=700-709" in listed and secret.strip() not in listed,
+                 listed)
 
 
 def _audit(report, trio):
