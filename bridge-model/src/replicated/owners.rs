@@ -171,8 +171,11 @@ impl Replicated {
         move |written: &Object| {
             let object = author.assign_owner(&self.topology, written.clone());
             let name = object.reference();
+            let current = self.topology.object(&name);
             author.is_barred_by(object.owner())
-                && (self.topology.object(&name).as_ref() == Some(&object)
+                // Leaving out an object that has become the author's would prune it.
+                && current.as_ref().is_none_or(|it| author.is_barred_by(it.owner()))
+                && (current.as_ref() == Some(&object)
                     || earlier.get(&name).is_some_and(|all| all.contains(written)))
         }
     }

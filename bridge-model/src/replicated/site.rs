@@ -60,17 +60,6 @@ impl Replicated {
         self.requests.find(&request_key(request, author), self.clock)
     }
 
-    /// The site as it was at a revision.
-    ///
-    /// # Errors
-    /// Fails if the history does not reach back that far, or there was no such revision.
-    pub fn site_at(&self, revision: Revision) -> Result<Topology, Refusal> {
-        let changes = self.changes_back_to(revision)?;
-        let mut site = Topology::clone(&self.topology);
-        site.apply_changes(&changes);
-        Ok(site)
-    }
-
     /// Applies a change of the site, unless its request has already been answered.
     pub(super) fn change_once(&mut self, index: u64, command: &Command) -> Result<Answer, Refusal> {
         if let Some(answer) = self.previous_answer(command)? {
@@ -177,21 +166,16 @@ impl Replicated {
         Ok(Plan { is_beside_pending, ..Plan::new(Cause::Rollback(to), objects) })
     }
 
-    fn changes_back_to(&self, revision: Revision) -> Result<Vec<ObjectChange>, Refusal> {
-        if self.history.reaches(revision) {
-            Ok(self.changes_since(revision))
-        } else {
-            let (oldest, newest) = (self.history.oldest(), self.revision);
-            Err(Refusal::RevisionUnknown { revision, oldest, newest })
-        }
-    }
-
     /// The object changes that undo everything after a revision.
-    fn changes_since(&self, revision: Revision) -> Vec<ObjectChange> {
+    fn changes_back_to(&self, revision: Revision) -> Result<Vec<ObjectChange>, Refusal> {
+        if !self.history.reaches(revision) {
+            let (oldest, newest) = (self.history.oldest(), self.revision);
+            return Err(Refusal::RevisionUnknown { revision, oldest, newest });
+        }
         let targets = self.history.before(revision).into_iter();
-        edit::differing(targets.map(|(object, target)| {
+        Ok(edit::differing(targets.map(|(object, target)| {
             (object.clone(), (self.topology.object(object), target.cloned()))
-        }))
+        })))
     }
 
     /// The site after a plan, if the author may carry the plan out and the result is valid.

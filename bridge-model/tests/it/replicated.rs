@@ -75,6 +75,12 @@ fn revision(answer: &Answer) -> Revision {
     changed(answer).record.revision
 }
 
+/// The site that a rollback to a revision would restore.
+fn site_at(state: &Replicated, to: Revision) -> Result<Topology, Refusal> {
+    let (site, _) = state.preview(&Action::Rollback { to, expected: None }, &author())?;
+    Ok(Topology::clone(&site))
+}
+
 fn change(edits: Vec<Edit>) -> Action {
     Action::Change(Change { edits, ..Change::default() })
 }

@@ -9,7 +9,8 @@ use bridge_model::topology::{Kind, ObjectRef, Topology};
 use bridge_model::types::Revision;
 
 use super::{
-    Cluster, bridge, change, changed, gateway, link, put, remove, revision, small, transparent,
+    Cluster, bridge, change, changed, gateway, link, put, remove, revision, site_at, small,
+    transparent,
 };
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -147,7 +148,7 @@ fn rollback_creates_new_revision_with_old_site() {
     assert_eq!((stamp.created, stamp.changed), (record.revision, record.revision));
     // A rollback can itself be rolled back.
     cluster.apply(rollback(newest));
-    assert_eq!(*cluster.state.topology, cluster.state.site_at(newest).unwrap());
+    assert_eq!(*cluster.state.topology, site_at(&cluster.state, newest).unwrap());
     cluster.apply(rollback(Revision(0)));
     assert_eq!(*cluster.state.topology, Topology::default());
 }
@@ -163,7 +164,7 @@ fn rollback_to_unknown_revision_is_refused() {
         let newest = cluster.state.revision;
         let unknown = Refusal::RevisionUnknown { revision, oldest, newest };
         assert_eq!(
-            (refusal, cluster.state.site_at(Revision(wrong))),
+            (refusal, site_at(&cluster.state, Revision(wrong))),
             (unknown.clone(), Err(unknown))
         );
     }
@@ -211,7 +212,7 @@ fn history_keeps_only_newest_10000_records() {
     assert_eq!(history.since(Revision(2)).unwrap().len(), 10_000);
     assert_eq!(history.since(last).unwrap().len(), 1);
     assert_eq!(history.since(Revision(last.0 + 1)).unwrap().len(), 0);
-    assert!(cluster.state.site_at(oldest).unwrap().bridges.contains_key("x"));
+    assert!(site_at(&cluster.state, oldest).unwrap().bridges.contains_key("x"));
     let unknown = Refusal::RevisionUnknown { revision: Revision(0), oldest, newest: last };
     assert_eq!(cluster.refused(rollback(Revision(0))), unknown);
     // The request is still remembered, but its history record is gone.

@@ -15,7 +15,7 @@ use proptest::prelude::*;
 use proptest::sample::Index;
 
 use super::drafts::{Pool, Step, edited, full_check, pool, step};
-use super::{author, change, link, small};
+use super::{author, change, link, site_at, small};
 
 /// A replicated state under test, with its expected past sites and the commands applied so far.
 struct Model {
@@ -175,7 +175,7 @@ impl Model {
         }
         let expected = edited(&before.topology, &change.edits)
             .and_then(|site| full_check(&before.topology, &site).map(|()| site));
-        let preview = before.preview(&Action::Change(change.clone()), &super::author());
+        let preview = before.preview(&Action::Change(change.clone()), &author());
         match expected {
             Err(refusal) => {
                 prop_assert_eq!(answer, &Answer::Refused(refusal.clone()));
@@ -198,7 +198,7 @@ impl Model {
     fn check_past(&self) -> Result<(), TestCaseError> {
         let state = &self.state;
         for (revision, site) in &self.sites {
-            prop_assert_eq!(&state.site_at(*revision).unwrap(), site);
+            prop_assert_eq!(&site_at(state, *revision).unwrap(), site);
         }
         let revisions: Vec<_> = self.sites.keys().copied().filter(|r| r.0 > 0).collect();
         for from in 0..=state.revision.0 + 1 {

@@ -31,10 +31,7 @@ impl LocalHost for Idle {
     async fn programmed(&self, _: bridge_model::types::Revision, _: Duration) -> bool {
         true
     }
-    async fn site_file(
-        &self,
-        _: Arc<bridge_model::replicated::Replicated>,
-    ) -> Result<(Topology, String), Failure> {
+    async fn site_file(&self, _: Arc<Replicated>) -> Result<(Topology, String), Failure> {
         Err(Failure::new(ErrorReason::SiteFileMissing, "there is none"))
     }
     fn applied(&self) -> bridge_model::types::Revision {
