@@ -107,6 +107,8 @@ pub(super) struct PathMtu {
     is_silent: bool,
     /// Whether a router has reported `mtu`, rather than a search having found it.
     is_reported: bool,
+    /// When the last check or search ended.
+    checked: Option<Duration>,
     round_trip: Option<Duration>,
     due: Duration,
     raise_at: Duration,
@@ -128,6 +130,7 @@ impl PathMtu {
             is_confirmed: false,
             is_silent: false,
             is_reported: false,
+            checked: None,
             round_trip: None,
             due: now + random.share(WAIT_MAX, 0..=100),
             raise_at: now + RAISE,
@@ -145,6 +148,10 @@ impl PathMtu {
 
     pub(super) const fn due(&self) -> Duration {
         self.due
+    }
+
+    pub(super) const fn checked(&self) -> Option<Duration> {
+        self.checked
     }
 
     pub(super) const fn is_silent(&self) -> bool {
@@ -348,6 +355,9 @@ impl PathMtu {
             (Phase::Search(search), Verdict::TooBig(mtu)) => {
                 self.search(now, Search { hi: size, ..search }, Some(mtu), pause);
             }
+        }
+        if self.phase == Phase::Rest {
+            self.checked = Some(now);
         }
     }
 

@@ -46,6 +46,7 @@ impl Path {
             is_used: self.is_used,
             failures: self.health.failures(),
             mtu: self.mtu.mtu(),
+            mtu_checked: self.mtu.checked(),
         }
     }
 }

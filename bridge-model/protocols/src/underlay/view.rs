@@ -163,6 +163,8 @@ pub struct PathView {
     pub failures: u64,
     /// The largest IP packet that reaches the peer by this path, in bytes.
     pub mtu: u16,
+    /// When the last check or search of `mtu` ended; `None` before the first has.
+    pub mtu_checked: Option<Duration>,
 }
 
 /// The status of a peer.

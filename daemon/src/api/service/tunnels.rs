@@ -65,15 +65,17 @@ impl Sources<'_> {
             Some(PathState::NextHopSilent) => v1::next_hop::State::Silent,
             Some(PathState::Lost) => v1::next_hop::State::Lost,
         };
+        let age = |since: Duration| duration(self.now.saturating_sub(since));
         v1::NextHop {
             address: path.next_hop.to_string(),
             link: self.link_name(path.link),
             mac: mac.map(|mac| mac.to_string()).unwrap_or_default(),
             state: state.into(),
-            duration: seen.map(|seen| duration(self.now.saturating_sub(seen.since))),
+            duration: seen.map(|seen| age(seen.since)),
             in_use: mac.is_some() && seen.is_some_and(|seen| seen.is_used),
             failures: seen.map_or(0, |seen| seen.failures),
             mtu: seen.map_or(0, |seen| seen.mtu.into()),
+            mtu_age: seen.and_then(|seen| seen.mtu_checked).map(age),
         }
     }
 

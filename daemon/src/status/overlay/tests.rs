@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use bridge_model::types::MacAddr;
+use bridge_model::types::{MacAddr, UnderlayId};
 use protocols::underlay::{BfdView, Hops, PathMtuState, PathMtuView, PathState, PeerView};
 use wire::bfd::{Diagnostic, State};
 
@@ -174,6 +174,7 @@ fn with_paths(paths: [(PathState, u16); 2]) -> Shared {
         is_used: state == PathState::Up,
         failures: 0,
         mtu,
+        mtu_checked: None,
     };
     let mtu = paths[0].1.min(paths[1].1);
     let peer = PeerView {

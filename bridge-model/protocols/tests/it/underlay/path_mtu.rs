@@ -70,6 +70,7 @@ fn path_with_full_link_mtu_is_checked_every_ten_seconds() {
         assert_eq!(state(&world), (1500, PathMtuState::Confirmed));
         world.run(1000 * S);
         assert_eq!(mtus(&world), []);
+        assert!(world.view(0).paths[0].mtu_checked.unwrap() + 12 * S > world.now);
         let pings = pings(&world);
         assert!(pings.iter().all(|(_, len)| *len == 1500));
         assert!((92..=112).contains(&pings.len()), "{}", pings.len());
