@@ -14,6 +14,8 @@ def run(report: Report) -> None:
     report.title("EVPN with an anycast VTEP, mode lease")
     with EvpnPair(report) as pair:
         as_one_vtep(report, pair)
+        pair.check_result()
+        fail_over(report, pair)
         pair.check_lossless_drain()
 
 
@@ -25,6 +27,9 @@ def as_one_vtep(report: Report, pair: EvpnPair) -> None:
            lambda: pair.vteps_at("hv-1", FLOOD), {ANYCAST, pair.hypervisors["hv-2"].v4})
     expect(report, "and has the server behind the shared address",
            lambda: pair.vteps_at("hv-1", numbered.address(SERVER)), {ANYCAST})
+
+
+def fail_over(report: Report, pair: EvpnPair) -> None:
     pair.fail_over()
     routes = pair.leaf.tell("show bgp l2vpn evpn route type macip")
     ours = [route for route in routes.split("[2]:") if ANYCAST in route]

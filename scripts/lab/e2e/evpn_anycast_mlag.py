@@ -2,7 +2,7 @@
 
 from ..parts import Part, Weight
 from ..report import Report
-from .evpn_anycast import as_one_vtep
+from .evpn_anycast import as_one_vtep, fail_over
 from .evpn_pair import EvpnBond
 
 PART = Part(weight=Weight.HEAVY, command="soak fabric", in_ci=False)
@@ -12,3 +12,4 @@ def run(report: Report) -> None:
     report.title("EVPN with an anycast VTEP, mode mlag")
     with EvpnBond(report) as pair:
         as_one_vtep(report, pair)
+        fail_over(report, pair)

@@ -18,6 +18,7 @@ def run(report: Report) -> None:
         pair.follow_guide()
         _guests(report, pair)
         _routes(report, pair, gobgp)
+        pair.check_result()
         pair.fail_over()
         pair.check_drain_warning("one `anycastVtep`")
 

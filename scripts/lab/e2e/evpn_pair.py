@@ -3,6 +3,7 @@
 import json
 import pathlib
 import shlex
+import time
 from collections.abc import Callable
 from typing import Any
 
@@ -13,6 +14,7 @@ from ..gateway import TIMED_OUT, Gateway
 from ..netns import PATIENCE, LabError, run, wait_until
 from ..report import Report
 from .fabric_pair import FabricPair, guide_blocks
+from .guide_result import check_guide_result
 from .pair import GATEWAYS, VNI
 from .redundancy_mlag import Bond
 
@@ -95,7 +97,12 @@ class EvpnPair(FabricPair):
         first.wait_programmed()
         for name, router in routers.items():
             router.configure(type_in(self.gateways[name], PRINT.replace("10.255.1.254", self.fabric.legs[name].router4)))
+        self.configured = time.monotonic()
         self.settle()
+
+    def check_result(self) -> None:
+        """The guests of the gateways stand for all traffic that crosses both of them."""
+        check_guide_result(self, self.configured, {"hv-1": 21} | {name: 22 + number for number, name in enumerate(GATEWAYS)})
 
     def add_hypervisor(self, name: str) -> None:
         leg = self.hypervisor(name)

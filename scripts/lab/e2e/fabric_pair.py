@@ -16,6 +16,7 @@ from ..fabric import Leg
 from ..netns import PATIENCE, wait_until
 from ..report import Report
 from ..tally import Place, Tally, Way
+from .guide_result import SERVER
 from .pair import DOWN, DOWN_ONE, GATEWAYS, UP, UP_ONE, VID, Pair
 from .redundancy_lease import judge, judge_planned, play
 
@@ -24,8 +25,6 @@ Cause = Callable[[str], Callable[[], object]]
 
 # The MACs from which the guest sends the streams of `watch`.
 STREAM_MACS = (numbered.address(0), numbered.address(2))
-# The server of `reaches`, as a station of `numbered`.
-SERVER = 100
 _FRAMES = 20
 _GUIDES = pathlib.Path(__file__).parents[3] / "docs" / "integrate"
 

@@ -25,6 +25,7 @@ def run(report):
         _clamped(report, net)
         net.balanced()
     _shrunk(report)
+    _external(report)
 
 
 def _told(report, net, name, mtu):
@@ -132,6 +133,25 @@ def _shrunk(report):
         report.check(f"10 MB across it arrive with the same SHA-256 ({rate * 8 / 1e6:.0f} Mbit/s)",
                      equal, why)
         net.balanced()
+
+
+def _external(report):
+    """The router before a Linux VTEP takes less than the links of both ends."""
+    report.title("A narrow path to an external VTEP")
+    with Overlay(report, mtu=1600) as net:
+        leg = net.host("gw-a", 1, machines={"vm1": 101})
+        net.kernel("k-4", 4, {"vm5": 105}).add_remote(leg.v4)
+        net.lab.execute(net.fabric.space, "ip", "route", "add", net.legs["k-4"].v4, "dev", "k-4", "mtu", "lock", 1420)
+        net.foreign("k-4")
+        net.start()
+        gateway = net.gateways["gw-a"]
+        report.check("PATH_MTU and PATH_NARROW report it",
+                     wait_until(lambda: {"PATH_MTU", "PATH_NARROW"} <= {reason for reason, _ in gateway.reasons()}, PATIENCE, 0.2),
+                     gateway.said("status"))
+        one, other = net.stations["vm1"], net.stations["vm5"]
+        _known(net, one, other)
+        equal, _, why = net.transfer(one, other, 1_000_000)
+        report.check("TCP gets through", equal, why)
 
 
 def _mss(frames):

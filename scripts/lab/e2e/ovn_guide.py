@@ -14,6 +14,7 @@ from ..parts import Part, Weight
 from ..report import Report
 from ..tally import Place, Tally, Way
 from . import link_readiness
+from .guide_result import check_guide_result
 from .ovn_external import quiet_server
 from .ovn_pair import OvnPair, block
 from .pair import GATEWAYS, VID, WITNESS
@@ -32,6 +33,7 @@ def run(report: Report) -> None:
         _confine(report, pair)
         pair.form()
         _guests(report, pair)
+        check_guide_result(pair, pair.configured, {"hv-1": 11})
         quiet_server(pair, "hv-2")
         _bad_rows(report, pair)
         _new_database(report, pair)
@@ -95,8 +97,6 @@ def _guests(report: Report, pair: OvnPair) -> None:
                  wait_until(lambda: pair.hypervisors["hv-2"].v4 not in gateway.said("fabric", "peers"), PATIENCE, 0.2))
     report.check("the site is as it was, without tunnels or a VNI",
                  gateway.cli("export").stdout == site and not re.search(r"\b(tunnels|vni):", site), site)
-    report.check("the gateway is healthy", wait_until(lambda: gateway.cli("status", check=False).returncode == 0, PATIENCE, 0.5),
-                 gateway.cli("status", check=False).stdout)
 
 
 def _bad_rows(report: Report, pair: OvnPair) -> None:

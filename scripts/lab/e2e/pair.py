@@ -144,6 +144,7 @@ class Pair:
         if not first.wait_voters(*GATEWAYS, WITNESS, seconds=60):
             raise LabError(f"the gateways and the witness do not vote: {first.cluster()}")
         first.apply(self.document())
+        self.configured = time.monotonic()
         # Leases begin once all members have been heard for a while. Until then nobody would take over.
         # The second line is that of release 0.1.0, with which an upgrade begins.
         lines = ("the designated forwarder assignment has changed", "the right to forward has changed")
