@@ -18,6 +18,8 @@ use crate::state::{Shared, SiteView};
 
 /// Time that a new neighbour has to answer before it is reported as unresolved.
 const FIRST_ANSWER: Duration = Duration::from_secs(3);
+/// The MTU assumed for the end hosts of a port that shares its interface with the underlay.
+const STANDARD_MTU: u16 = 1500;
 
 /// Adds the conditions of peers and their paths. Omits the lack of response from `dead` hosts, which is reported
 /// elsewhere.
@@ -190,6 +192,7 @@ fn conflicts(seen: &ProtocolView, list: &mut Vec<Condition>) {
 /// Reports local ports whose MTU exceeds that of their bridges' tunnels. This is one condition for all bridges, since
 /// the fix is in the underlay or the end hosts.
 fn path_mtus(site: &SiteView, list: &mut Vec<Condition>) {
+    let links = &site.tables.underlay.links;
     let (mut ports, mut bridges) = (BTreeMap::new(), BTreeMap::new());
     for fid in &site.tables.fids {
         let (Some(owner), Some(tunnels)) = (&fid.owner, fid.tunnel_mtu) else { continue };
@@ -197,10 +200,12 @@ fn path_mtus(site: &SiteView, list: &mut Vec<Condition>) {
             let BridgePortRoute::Port { interface, port, .. } = bridge_port.route else { continue };
             let table = site.tables.interfaces.get(interface.index());
             let port = site.tables.ports.get(port.index());
-            if let (Some(table), Some(port)) = (table, port)
-                && table.mtu > tunnels
-            {
-                ports.insert(&port.name, table.mtu);
+            let (Some(table), Some(port)) = (table, port) else { continue };
+            // The MTU of a shared interface is raised for the tunnel headers, so it always exceeds that of the tunnels.
+            let is_shared = links.iter().any(|link| link.interface == interface);
+            let mtu = if is_shared { table.mtu.min(STANDARD_MTU) } else { table.mtu };
+            if mtu > tunnels {
+                ports.insert(&port.name, mtu);
                 bridges.insert(owner, tunnels);
             }
         }

@@ -1,5 +1,6 @@
 use std::sync::Arc;
 
+use bridge_model::compile::compile;
 use bridge_model::types::{MacAddr, UnderlayId};
 use protocols::underlay::{BfdView, Hops, PathMtuState, PathMtuView, PathState, PeerView};
 use wire::bfd::{Diagnostic, State};
@@ -53,6 +54,19 @@ fn words(shared: &Shared) -> Vec<String> {
 }
 
 const TOO_SMALL: &str = "PATH_MTU host";
+
+#[test]
+fn port_beside_the_underlay_is_reported_only_if_standard_packets_do_not_fit() {
+    let text = SITE.replacen("interface: vm1", "interface: up0", 1);
+    let mut site = SiteView::clone(&host(&text, &["up0"]).site());
+    for (mtu, is_reported) in [(1549, true), (1550, false), (9000, false)] {
+        site.view.interfaces[0].mtu = mtu;
+        site.tables = compile(&site.topology, &site.view, &mut site.numbering).unwrap().tables;
+        let mut list = Vec::new();
+        path_mtus(&site, &mut list);
+        assert_eq!(!list.is_empty(), is_reported, "{mtu}");
+    }
+}
 
 #[test]
 fn port_mtu_above_tunnel_mtu_is_reported_with_both_values() {
