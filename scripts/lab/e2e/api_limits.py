@@ -185,8 +185,9 @@ def _every_method(report: Report, client: Client, tried: set[str]) -> None:
         if not lists:
             outcomes[method, ""] = client.call(method, padded(b"", size))
     unclear = {key: result for key, result in outcomes.items() if not is_clear(*result)}
-    report.check(f"each of {len({method for method, _ in outcomes})} methods answers or refuses clearly ({len(outcomes)} requests)",
-                 len(outcomes) > 30 and not unclear, "\n".join(map(str, unclear.items())))
+    methods = {method for method, _ in outcomes}
+    report.check(f"each of {len(methods)} methods answers or refuses clearly ({len(outcomes)} requests)",
+                 len(methods) > 30 and not unclear, "\n".join(map(str, unclear.items())))
     refusal = outcomes[f"{CONFIG}/BatchChange", ".sluice.v1.BatchChangeRequest.steps"]
     report.check("four million steps are refused before they are decoded", "steps: too many elements" in refusal[1], refusal)
 
@@ -195,7 +196,7 @@ def _framing(report: Report, client: Client) -> None:
     import grpc
     steps = nested([1], b"") * 4_000_000
     result = client.call(f"{CONFIG}/BatchChange", padded(b"", REQUEST_BYTES + 1))
-    report.check("one byte more is refused with the limit", result[0] == "OUT_OF_RANGE" and str(REQUEST_BYTES) in result[1], result)
+    report.check("one byte more is refused", result[0] == "OUT_OF_RANGE" and str(REQUEST_BYTES) in result[1], result)
     result = client.call(f"{CONFIG}/BatchChange", steps, compression=grpc.Compression.Gzip)
     report.check("a compressed request is refused", result[0] == "UNIMPLEMENTED" and "compress" in result[1], result)
     result = client.call(f"{CONFIG}/BatchChange", b"", steps)
