@@ -1,8 +1,8 @@
 //! Estimates the memory that an encoded protobuf message takes once it is decoded, without decoding it.
 //!
-//! Only lists and maps make a message grow beyond its length, so the estimate is that length plus the size of each of
-//! their elements. Elements are weighted because their sizes differ by a factor of 30: any plain count that stops a
-//! flood of batch steps would also refuse a valid batch with a million VLAN ranges.
+//! Only lists, maps and recursive fields make a message grow beyond its length, so the estimate is that length plus the
+//! size of each of their elements. Elements are weighted because their sizes differ by a factor of 30: any plain count
+//! that stops a flood of batch steps would also refuse a valid batch with a million VLAN ranges.
 
 mod schema;
 #[cfg(test)]

@@ -41,7 +41,7 @@ pub(super) struct Field {
     pub(super) number: u32,
     pub(super) name: String,
     pub(super) content: Content,
-    /// Size of one element; 0 for a singular field, which is part of its parent.
+    /// Size of one element, or of a boxed message. 0 for a message that is part of its parent.
     pub(super) element_bytes: usize,
     pub(super) is_map: bool,
 }
@@ -83,9 +83,9 @@ impl Schema {
         }
         let mut schema =
             Self { rpcs, names: messages.0.keys().cloned().collect(), fields: Vec::new() };
-        for message in messages.0.values() {
-            let fields = message.field.iter().filter_map(|field| schema.field(field, &messages));
-            let fields = fields.collect();
+        for (name, message) in &messages.0 {
+            let convert = |field| schema.field(name, field, &messages);
+            let fields = message.field.iter().filter_map(convert).collect();
             schema.fields.push(fields);
         }
         schema
@@ -99,7 +99,12 @@ impl Schema {
         &self.fields[message]
     }
 
-    fn field(&self, field: &FieldDescriptorProto, messages: &Messages<'_>) -> Option<Field> {
+    fn field(
+        &self,
+        owner: &str,
+        field: &FieldDescriptorProto,
+        messages: &Messages<'_>,
+    ) -> Option<Field> {
         let content = match field.r#type() {
             Type::Message => Content::Message(self.index_of(type_name(field))?),
             Type::String | Type::Bytes => Content::Bytes,
@@ -107,9 +112,10 @@ impl Schema {
             Type::Fixed64 | Type::Sfixed64 | Type::Double => Content::Fixed(8),
             _ => Content::Varint,
         };
-        let element_bytes = match (field.label(), content) {
-            (Label::Repeated, _) => messages.value_size(field, &[]) + ELEMENT_OVERHEAD,
-            (_, Content::Message(_)) => 0,
+        let is_on_heap = field.label() == Label::Repeated || messages.leads_to(field, owner, &[]);
+        let element_bytes = match content {
+            _ if is_on_heap => messages.value_size(field, &[]) + ELEMENT_OVERHEAD,
+            Content::Message(_) => 0,
             _ => return None,
         };
         let (number, name) = (field.number().unsigned_abs(), field.name().to_owned());
@@ -139,8 +145,20 @@ impl<'a> Messages<'a> {
         options.is_some_and(MessageOptions::map_entry)
     }
 
+    /// Whether the singular `field` is or embeds the message `target`. prost boxes a field that leads to its own
+    /// message. `parents` are the messages that were already entered.
+    fn leads_to(&self, field: &FieldDescriptorProto, target: &str, parents: &[&str]) -> bool {
+        let name = type_name(field);
+        if field.label() == Label::Repeated || parents.contains(&name) {
+            return false;
+        }
+        let parents = [parents, &[name]].concat();
+        let mut fields = self.0.get(name).into_iter().flat_map(|message| &message.field);
+        name == target || fields.any(|inner| self.leads_to(inner, target, &parents))
+    }
+
     /// Returns an upper bound on the size of one value of `field` in the generated code, without its heap part.
-    /// `parents` are the enclosing messages; prost boxes a field that leads back to one.
+    /// `parents` are the enclosing messages; a field that leads back to one is a pointer.
     fn value_size(&self, field: &FieldDescriptorProto, parents: &[&str]) -> usize {
         let name = type_name(field);
         match (field.r#type(), self.0.get(name)) {

@@ -41,6 +41,7 @@ fn element_counts_as_one_to_two_times_its_size() {
     check_element::<v1::Trunk, v1::VidRange>(5);
     check_element::<v1::ClearCountersRequest, String>(1);
     check_element::<v1::TraceFrameRequest, prost::bytes::Bytes>(3);
+    check_element::<v1::StormControl, v1::StormControl>(4);
     check_element::<cluster::Site, v1::Resource>(1);
     check_element::<cluster::Record, cluster::record::Object>(7);
 }
@@ -113,6 +114,16 @@ fn unknown_fields_count_only_their_length_and_malformed_ones_are_refused() {
         [(&[0x0a, 1][..], "request"), (&[0][..], "request"), (&[0x0a, 2, 0x0a, 1, 0][..], "steps")]
     {
         assert_eq!(estimate::<v1::BatchChangeRequest>(bytes).unwrap_err().field, field);
+    }
+}
+
+#[test]
+fn recursive_message_is_refused_at_the_same_depth_as_by_prost() {
+    for (depth, is_valid) in [(DEPTH_MAX, true), (DEPTH_MAX + 1, false)] {
+        let per_vlan = nested(&vec![4; depth], &[]);
+
+        assert_eq!(estimate::<v1::StormControl>(&per_vlan).is_ok(), is_valid);
+        assert_eq!(v1::StormControl::decode(&per_vlan[..]).is_ok(), is_valid);
     }
 }
 
