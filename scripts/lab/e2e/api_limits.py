@@ -100,13 +100,13 @@ class Client:
             self.messages[f"{scope}.{message.name}"] = message
             self._add_messages(f"{scope}.{message.name}", message.nested_type)
 
-    def lists(self, message: str) -> Iterator[tuple[str, list]]:
+    def lists(self, message: str, parents: tuple[str, ...] = ()) -> Iterator[tuple[str, list]]:
         """The name of each list or map within a message, and the fields that lead to it."""
         for field in self.messages[message].field:
             if field.label == field.LABEL_REPEATED:
                 yield f"{message}.{field.name}", [field]
-            if field.type == field.TYPE_MESSAGE:
-                yield from ((name, [field, *path]) for name, path in self.lists(field.type_name))
+            if field.type == field.TYPE_MESSAGE and message not in parents:
+                yield from ((name, [field, *path]) for name, path in self.lists(field.type_name, (*parents, message)))
 
     def start(self, method: str, *messages: bytes, **options):
         """Starts a call. On the wire, every kind of method is a pair of streams."""
