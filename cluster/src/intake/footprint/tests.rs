@@ -41,7 +41,6 @@ fn element_counts_as_one_to_two_times_its_size() {
     check_element::<v1::Trunk, v1::VidRange>(5);
     check_element::<v1::ClearCountersRequest, String>(1);
     check_element::<v1::TraceFrameRequest, prost::bytes::Bytes>(3);
-    check_element::<v1::StormControl, v1::StormControl>(4);
     check_element::<cluster::Site, v1::Resource>(1);
     check_element::<cluster::Record, cluster::record::Object>(7);
 }
@@ -118,7 +117,10 @@ fn unknown_fields_count_only_their_length_and_malformed_ones_are_refused() {
 }
 
 #[test]
-fn recursive_message_is_refused_at_the_same_depth_as_by_prost() {
+fn recursive_message_counts_each_level_and_ends_at_the_same_depth_as_in_prost() {
+    let size = estimate::<v1::StormControl>(&nested(&[4; 10], &[])).unwrap();
+    assert!(size > 10 * size_of::<v1::StormControl>(), "{size}");
+
     for (depth, is_valid) in [(DEPTH_MAX, true), (DEPTH_MAX + 1, false)] {
         let per_vlan = nested(&vec![4; depth], &[]);
 
