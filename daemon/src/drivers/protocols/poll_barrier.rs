@@ -43,6 +43,11 @@ impl PollBarrier {
         }
         met
     }
+
+    /// Returns for how long a deadline has been waiting for the workers.
+    pub(super) fn waited(&self, now: Duration) -> Duration {
+        self.pending.as_ref().map_or(Duration::ZERO, |(since, _)| now.saturating_sub(*since))
+    }
 }
 
 #[cfg(test)]
@@ -78,6 +83,8 @@ mod tests {
 
         assert_eq!(barrier.confirm(MS, DUE, [1].into_iter()), None);
         assert_eq!(barrier.confirm(1000 * MS, DUE, [1].into_iter()), None);
+        assert_eq!(barrier.waited(1000 * MS), 999 * MS);
         assert_eq!(barrier.confirm(1001 * MS, DUE, [1].into_iter()), Some((MS, MS)));
+        assert_eq!(barrier.waited(1001 * MS), Duration::ZERO);
     }
 }

@@ -340,8 +340,11 @@ impl Thread {
             || !self.transmitter.announcements.is_empty()
             || !self.facts.suppress.is_empty();
         let longest = if has_work { SLEEP } else { SLEEP_IDLE };
-        let due = self.due().map(|due| due.saturating_sub(self.clock.now()));
-        due.map_or(longest, |due| due.clamp(SLEEP_BUSY, longest))
+        let now = self.clock.now();
+        // Back off while a deadline waits for a worker: polling at real-time priority would take that worker's CPU.
+        let back_off = self.poll_barrier.waited(now).min(SLEEP);
+        let pause = self.due().map_or(longest, |due| due.saturating_sub(now).max(back_off));
+        pause.clamp(SLEEP_BUSY, longest)
     }
 
     fn expire(&mut self, now: Duration) {
