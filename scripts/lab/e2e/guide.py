@@ -5,9 +5,12 @@ import re
 import shutil
 import subprocess
 
+from .. import pypi
 from ..netns import inside
+from ..parts import Part
 from .trio import Trio
 
+PART = Part(packages=("python3-venv",))
 _ROOT = os.path.normpath(os.path.join(os.path.dirname(__file__), *[os.pardir] * 3))
 _GUIDES = os.path.join(_ROOT, "docs", "integrate")
 _BLOCK = re.compile(r"^```(sh|python|grpcurl)\n(.*?)^```$", re.DOTALL | re.MULTILINE)
@@ -26,10 +29,11 @@ def run(report):
         trio.any().cli("cluster", "certificate", "me", "--role", "provisioner", "--directory", folder)
         with open(os.path.join(_GUIDES, "api-client.md"), encoding="utf-8") as file:
             blocks = _BLOCK.findall(file.read())
+        environment = os.environ | {"PYTHONPATH": pypi.install_client(trio.lab.path("client"))}
         counts = {}
         for kind, text in blocks:
             number = counts[kind] = counts.get(kind, 0) + 1
-            _example(report, trio, folder, kind, number, text)
+            _example(report, trio, folder, kind, number, text, environment)
         report.check("there are examples of curl and of Python", counts.get("sh", 0) >= 3
                      and counts.get("python", 0) >= 1, counts)
         trio.hashes_equal()
@@ -39,14 +43,14 @@ def run(report):
         _reflection(report, trio, folder)
 
 
-def _example(report, trio, folder, kind, number, text):
+def _example(report, trio, folder, kind, number, text, environment):
     command = {"sh": ["bash", "-euo", "pipefail", "-c", text],
-               "python": ["/usr/bin/python3", "-c", text],
+               "python": [pypi.python("client"), "-c", text],
                "grpcurl": ["bash", "-euo", "pipefail", "-c", text]}[kind]
     if kind == "grpcurl" and not shutil.which("grpcurl"):
         report.skip(f"example {number} of grpcurl", "grpcurl is not installed")
         return
-    done = subprocess.run(["ip", "netns", "exec", trio.spaces["gw-b"], *command], cwd=folder,
+    done = subprocess.run(["ip", "netns", "exec", trio.spaces["gw-b"], *command], cwd=folder, env=environment,
                           capture_output=True, text=True, timeout=120, check=False)
     first = next(line for line in text.splitlines() if line and not line.startswith(("export", "sluice_api()")))
     report.check(f"example {number} of {kind} does what it says: {first[:60]}",
