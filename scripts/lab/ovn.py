@@ -22,16 +22,24 @@ class Programs:
         self.environment = os.environ | dict.fromkeys(("OVS_RUNDIR", "OVN_RUNDIR", "OVN_SYSCONFDIR"), str(self.folder))
 
     def start(self, program: str, *arguments: str) -> "subprocess.Popen[bytes]":
+        return self.start_program(program, *arguments, "-vsyslog:off")
+
+    def start_program(self, program: str, *arguments: str, start_new_session: bool = False) -> "subprocess.Popen[bytes]":
+        """For a program without the options of Open vSwitch."""
         with (self.folder / f"{program}.log").open("ab") as log:
             process: subprocess.Popen[bytes] = self._lab.spawn(
-                self._namespace, program, *arguments, "-vsyslog:off", stdout=log, stderr=log, env=self.environment)
+                self._namespace, program, *arguments, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=self.environment,
+                start_new_session=start_new_session)
         return process
 
-    def run(self, *command: str) -> str:
-        return str(self._lab.execute(self._namespace, *command, env=self.environment).stdout)
+    def log(self, program: str, lines: int = 30) -> str:
+        return "\n".join((self.folder / f"{program}.log").read_text(errors="replace").splitlines()[-lines:])
 
-    def shell(self, script: str) -> str:
-        return self.run("bash", "-euo", "pipefail", "-c", script)
+    def run(self, *command: str, seconds: float = 60) -> str:
+        return str(self._lab.execute(self._namespace, *command, env=self.environment, timeout=seconds).stdout)
+
+    def shell(self, script: str, seconds: float = 60) -> str:
+        return self.run("bash", "-euo", "pipefail", "-c", script, seconds=seconds)
 
     def serve(self, name: str, schema: str, *options: str) -> Path:
         """Starts a server on a new database, and returns its socket."""
@@ -39,7 +47,7 @@ class Programs:
         run("ovsdb-tool", "create", file, schema)
         self.start("ovsdb-server", str(file), f"--remote=punix:{socket}", *options)
         if not wait_listening(socket):
-            raise LabError(f"ovsdb-server did not start: {(self.folder / 'ovsdb-server.log').read_text()}")
+            raise LabError(f"ovsdb-server did not start: {self.log('ovsdb-server')}")
         return socket
 
 
@@ -51,7 +59,7 @@ class Central(Programs):
         north = self.serve("nb", "/usr/share/ovn/ovn-nb.ovsschema")
         south = self.serve("sb", "/usr/share/ovn/ovn-sb.ovsschema", f"--remote=ptcp:6642:{address}")
         self.environment |= {"OVN_NB_DB": f"unix:{north}", "OVN_SB_DB": f"unix:{south}"}
-        self.start("ovn-northd")
+        self.northd = self.start("ovn-northd")
 
     def nbctl(self, *words: str) -> str:
         """Returns when the change is in the southbound database."""
@@ -84,9 +92,9 @@ class Hypervisor(Programs):
                         "--", "add-br", "br-int", "--", "set", "bridge", "br-int", "datapath_type=netdev", "fail_mode=secure")
         self.start("ovn-controller")
 
-    def plug(self, port: str) -> None:
+    def plug(self, port: str, device: str = "guest") -> None:
         """The guest of a logical port starts here."""
-        self._ovs.vsctl("add-port", "br-int", "guest", "--", "set", "interface", "guest", f"external_ids:iface-id={port}")
+        self._ovs.vsctl("add-port", "br-int", device, "--", "set", "interface", device, f"external_ids:iface-id={port}")
 
     def unplug(self) -> None:
         self._ovs.vsctl("del-port", "guest")
