@@ -171,6 +171,7 @@ pub enum Presence {
 
 /// One step of a change.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "most edits are `Put`, so a box would save nothing")]
 pub enum Edit {
     /// Adds or replaces an object.
     Put(Object, Presence),
