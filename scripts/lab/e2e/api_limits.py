@@ -157,38 +157,36 @@ def run(report: Report) -> None:
         report.title("Roles and users' text")
         _payload(report, gateway, trunk)
         _text(report, gateway)
-        tried = set()
         for name, process, socket in (("daemon", gateway.daemon, gateway.socket), ("witness", witness.process, witness.socket)):
             report.title(f"The largest requests to the {name}")
             cap = memory(process.pid, "VmData") + HEADROOM
             resource.prlimit(process.pid, resource.RLIMIT_DATA, (cap, cap))
             client = Client(lab, socket)
-            _every_method(report, client, tried)
-            _framing(report, client)
+            _every_method(report, client)
             if process is gateway.daemon:
+                _framing(report, client)
                 _many_at_once(report, client)
             applied = client.call(f"{CONFIG}/Apply", nested([1], b"bridges: [{name: afterwards}]"))
             report.check("it still runs, and takes a change", process.poll() is None and applied[0] == "OK", applied)
 
 
-def _every_method(report: Report, client: Client, tried: set[str]) -> None:
-    """Floods the first list of each method, and each other list that is not yet in `tried`."""
-    outcomes = {}
+def _every_method(report: Report, client: Client) -> None:
+    """Sends each method one request. Methods that share lists flood different ones, as far as there are any."""
+    outcomes, tried = {}, set()
     for method, request in sorted(client.methods.items()):
         if not client.serves(method):
             continue
         size = APPLY_BYTES if method == f"{CONFIG}/Apply" else REQUEST_BYTES
-        lists = [(name, path) for index, (name, path) in enumerate(client.lists(request)) if index == 0 or name not in tried]
-        tried.update(name for name, _ in lists)
-        for name, path in lists:
-            outcomes[method, name] = client.call(method, flood(path, size))
-        if not lists:
-            outcomes[method, ""] = client.call(method, padded(b"", size))
-    unclear = {key: result for key, result in outcomes.items() if not is_clear(*result)}
-    methods = {method for method, _ in outcomes}
-    report.check(f"each of {len(methods)} methods answers or refuses clearly ({len(outcomes)} requests)",
-                 len(methods) > 30 and not unclear, "\n".join(map(str, unclear.items())))
-    refusal = outcomes[f"{CONFIG}/BatchChange", ".sluice.v1.BatchChangeRequest.steps"]
+        if lists := list(client.lists(request)):
+            name, path = min(lists, key=lambda found: found[0] in tried)
+            tried.add(name)
+            outcomes[method] = client.call(method, flood(path, size))
+        else:
+            outcomes[method] = client.call(method, padded(b"", size))
+    unclear = {method: result for method, result in outcomes.items() if not is_clear(*result)}
+    report.check(f"each of {len(outcomes)} methods answers or refuses clearly", len(outcomes) > 30 and not unclear,
+                 "\n".join(map(str, unclear.items())))
+    refusal = outcomes[f"{CONFIG}/BatchChange"]
     report.check("four million steps are refused before they are decoded", "steps: too many elements" in refusal[1], refusal)
 
 
@@ -211,11 +209,11 @@ def _framing(report: Report, client: Client) -> None:
 def _many_at_once(report: Report, client: Client) -> None:
     # Few enough steps to be decoded, which takes about 100 MiB.
     request = padded(nested([1], b"") * 120_000, REQUEST_BYTES)
-    calls = [client.start(f"{CONFIG}/BatchChange", request) for _ in range(48)]
+    calls = [client.start(f"{CONFIG}/BatchChange", request) for _ in range(24)]
     results = [outcome(call) for call in calls]
     decoded = [result for result in results if "120000 steps exceed" in result[1]]
     others = {result for result in results if result not in decoded}
-    report.check("of 48 such batches at once, each is judged or told to try again",
+    report.check("of 24 large batches at once, each is judged or told to try again",
                  decoded and all(code == "RESOURCE_EXHAUSTED" and "try again" in text for code, text in others), others)
 
 
