@@ -12,7 +12,7 @@ from ..report import Report
 from .guide_result import check_guide_result
 from .pair import GATEWAYS, Pair
 
-PART = Part(weight=Weight.HEAVY)
+PART = Part(weight=Weight.HEAVY, command="soak fabric", in_ci=False)
 _GUIDE = pathlib.Path(__file__).parents[3] / "docs" / "first-site.md"
 _VID = 10
 _VM = 11
