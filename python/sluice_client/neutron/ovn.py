@@ -80,5 +80,6 @@ class Ovn:
         try:
             with self._north.transaction(check_error=True, log_errors=False) as transaction:
                 transaction.extend(commands)
-        except (RuntimeError, OvsdbAppException) as error:
-            LOG.warning("OVN has not taken the vtep ports of Sluice: %s", error)
+        # ovsdbapp raises KeyError if a row that it has inserted is gone by the time of the reply.
+        except (KeyError, RuntimeError, OvsdbAppException) as error:
+            LOG.warning("OVN has not taken the vtep ports of Sluice: %r", error)

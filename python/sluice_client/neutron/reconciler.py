@@ -123,7 +123,8 @@ class Reconciler:
         return hosts
 
     def _read(self, network_ids: Collection[str] | None) -> tuple[dict[str, Network], dict[str, Switch]]:
-        """Reads Sluice before Neutron. In the other order, a link made in between would look unwanted."""
+        """Reads OVN, Sluice and Neutron, each before the one that it follows. Otherwise a new object could look unwanted."""
+        switches = self._ovn.switches(network_ids)
         only = next(iter(network_ids)) if network_ids and len(network_ids) == 1 else None
         networks = {network_id: Network(network_id) for network_id in network_ids or ()}
 
@@ -139,7 +140,6 @@ class Reconciler:
                     network(network_id).wanted.add(vlan)
         if network_ids is not None:
             networks = {network_id: networks[network_id] for network_id in network_ids}
-        switches = self._ovn.switches(network_ids)
         tunnel_keys = functools.cache(self._ovn.tunnel_keys)
         for network_id, switch in switches.items():
             if network_id in networks or switch.ports:
