@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from ..netns import PATIENCE, LabError, wait_until
+from ..netns import run as execute
 from ..neutron import START_SECONDS
 from ..report import Report
 from .openstack_cloud import SOAK, Cloud
@@ -51,7 +52,7 @@ def _races(report: Report, cloud: Cloud, racks: list[str], networks: list[str]) 
 def _churn(report: Report, cloud: Cloud, racks: list[str], networks: list[str], first_vid: int,
            fault: Callable[[Cloud], None]) -> None:
     """Each client has an L2 gateway of its own, and all share the networks. The fault comes after a third of the work."""
-    neutron, made, wrong = cloud.neutron, [], []
+    neutron, made, wrong, has_ended = cloud.neutron, [], [], threading.Event()
 
     def replace(rack: str, network: str, vid: int) -> bool:
         with contextlib.suppress(OSError):
@@ -66,9 +67,11 @@ def _churn(report: Report, cloud: Cloud, racks: list[str], networks: list[str], 
         choices = random.Random(first_vid + number)
         for vid in range(first_vid + number, first_vid + _CONNECTIONS, _CLIENTS):
             work = (racks[number], choices.choice(networks), vid)
-            if not wait_until(lambda work=work: replace(*work), START_SECONDS, 1):
+            if not wait_until(lambda work=work: has_ended.is_set() or replace(*work), START_SECONDS, 1):
                 raise LabError("Neutron does not come back")
-    with ThreadPoolExecutor(_CLIENTS) as pool:
+    with ThreadPoolExecutor(_CLIENTS) as pool, contextlib.ExitStack() as stack:
+        # An interrupted run must not wait for the rest of the work.
+        stack.callback(has_ended.set)
         clients = [pool.submit(client, number) for number in range(_CLIENTS)]
         wait_until(lambda: len(made) >= _CONNECTIONS // 3 or any(one.done() for one in clients), START_SECONDS)
         fault(cloud)
@@ -82,7 +85,7 @@ def _kill_neutron(cloud: Cloud) -> None:
     """The kill may hit between two requests, so both sides are also made to differ by hand."""
     cloud.neutron.kill()
     gateway = cloud.gateways[_PERSONS]
-    gateway.cli("delete", f"vlanLinks/gw/{min(cloud.links())}", "--force")
+    gateway.cli("delete", f"vlanLinks/gw/{min(cloud.links())}", "--owner", "neutron")
     gateway.apply("{bridges: [{name: stray}], vlanLinks: [{gatewayBridge: gw, vid: 999, bridge: stray}]}", "--owner", "neutron")
     cloud.central.nbctl("lsp-del", min(_vtep_ports(cloud)))
     cloud.neutron.start_api(_WORKERS)
@@ -117,7 +120,7 @@ def _person(report: Report, cloud: Cloud) -> Iterator[None]:
         draft = Path(gateway.path("draft.yaml"))
         draft.write_text(document)
         draft.replace(gateway.site_file)
-        return gateway.cli("reload", "-o", "json", check=False).stdout
+        return execute("curl", "-sS", "--unix-socket", gateway.socket, "-d", "{}", "http://localhost/v1:reload").stdout
 
     def prune() -> str:
         return gateway.cli("apply", "-f", "-", "--prune", "-o", "json", text=document, check=False).stdout
