@@ -38,7 +38,7 @@ def _check_health(pair: Pair, gateway: Gateway, finished: float) -> None:
 
     def is_ok() -> bool:
         # The conditions follow the tables, and those follow the measurement.
-        applied = all(peer["mtu"] == peer["pathMtu"]["mtu"] for peer in gateway.peers().values())
+        applied = all(peer.get("mtu") == peer.get("pathMtu", {}).get("mtu") for peer in gateway.peers().values())
         return applied and gateway.cli("status", check=False).returncode == 0
 
     # The path MTU probe is the slowest: it repeats every 10 s, and a search takes as long again.
@@ -52,7 +52,7 @@ def _check_health(pair: Pair, gateway: Gateway, finished: float) -> None:
 def _check_full_size(pair: Pair, forwarder: str, guests: Mapping[str, int], vid: int) -> None:
     is_forwarding = wait_until(lambda: pair.holder() == forwarder, PATIENCE, 0.2)
     failed = [cable for cable, station in guests.items() if not _exchanges_full_size(pair, cable, station, vid)]
-    pair.report.check(f"with {forwarder} forwarding, packets of 1500 bytes pass both ways between the server and {', '.join(guests)}",
+    pair.report.check(f"with {forwarder} forwarding, 1500 bytes pass both ways between the server and {', '.join(guests)}",
                       is_forwarding and not failed, f"the forwarder is {pair.holder(0)}; not reached: {failed}")
 
 

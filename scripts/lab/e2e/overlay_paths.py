@@ -100,9 +100,9 @@ def run(report: Report) -> None:
         gateway = scene.gateways[0]
         report.check("flows use both paths", scene.has_paths(1, "UP", "UP") and scene.all_flows_arrive(), gateway.peers())
         scene.cut(0, 2)
-        report.check("a router drops the packets for gw-2: gw-1 leaves that path", scene.has_paths(1, "LOST", "UP"), gateway.peers())
+        report.check("gw-1 leaves the path that drops its packets", scene.has_paths(1, "LOST", "UP"), gateway.peers())
         report.check("every flow arrives by the other", scene.all_flows_arrive())
-        report.check("gw-2, whose packets still pass, keeps both paths", scene.has_paths(2, "UP", "UP"), scene.gateways[1].peers())
+        report.check("gw-2, whose packets pass, keeps both paths", scene.has_paths(2, "UP", "UP"), scene.gateways[1].peers())
         message = f"the path by {_address(10, 254)} on %up0 does not reach gw-2"
         report.check("status names next hop, link and peer", wait_until(lambda: message in gateway.said("status"), PATIENCE, 0.2),
                      gateway.said("status"))
