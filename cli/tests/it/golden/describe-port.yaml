@@ -19,6 +19,7 @@ resource:
   etag: "41"
   description: ""
   labels: {}
+  owner: ""
   trunk:
     gatewayBridge: gw
     host: gw-a

@@ -26,6 +26,7 @@ resource:
   etag: "41"
   description: ""
   labels: {}
+  owner: ""
   trunk:
     gatewayBridge: gw
     host: gw-a

@@ -19,6 +19,7 @@ resource:
   etag: "41"
   description: ""
   labels: {}
+  owner: ""
   tunnelZone:
     kind: KIND_GRE
     hosts: []

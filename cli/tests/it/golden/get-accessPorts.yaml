@@ -19,6 +19,7 @@ resources:
   etag: "41"
   description: ""
   labels: {}
+  owner: ""
   accessPort:
     bridge: web
     host: gw-a

@@ -23,6 +23,7 @@ resources:
     NET-4711
   labels:
     owner: netops
+  owner: ""
   bridge:
     vni: 5001
     ageing: 300s

@@ -19,6 +19,7 @@ resources:
   etag: "41"
   description: ""
   labels: {}
+  owner: ""
   gatewayBridge:
     mode: MODE_STP_TRANSPARENT
     transit: true

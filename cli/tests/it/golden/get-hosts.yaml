@@ -19,6 +19,7 @@ resources:
   etag: "41"
   description: ""
   labels: {}
+  owner: ""
   host:
     vtep:
     - "192.0.2.1"
@@ -29,11 +30,13 @@ resources:
       - 192.0.2.1/24
       - 2001:db8::1/64
       kernel: ""
+      lag: ""
     - interface: up0
       vlan: 40
       addresses:
       - 198.51.100.1/31
       kernel: tap0
+      lag: ""
     routes:
     - to: 0.0.0.0/0
       via:

@@ -18,6 +18,7 @@ status:
 etag: "41"
 description: ""
 labels: {}
+owner: ""
 trunk:
   gatewayBridge: gw
   host: gw-a

@@ -19,6 +19,7 @@ resources:
   etag: "41"
   description: ""
   labels: {}
+  owner: ""
   staticMac:
     bridge: web
     mac: "52:54:00:00:00:01"

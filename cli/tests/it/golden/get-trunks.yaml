@@ -19,6 +19,7 @@ resources:
   etag: "41"
   description: ""
   labels: {}
+  owner: ""
   trunk:
     gatewayBridge: gw
     host: gw-a
@@ -64,6 +65,7 @@ resources:
   etag: "41"
   description: ""
   labels: {}
+  owner: ""
   trunk:
     gatewayBridge: gw
     host: gw-a

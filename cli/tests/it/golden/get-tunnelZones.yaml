@@ -19,6 +19,7 @@ resources:
   etag: "41"
   description: ""
   labels: {}
+  owner: ""
   tunnelZone:
     kind: KIND_GRE
     hosts: []
@@ -47,6 +48,7 @@ resources:
   etag: "41"
   description: ""
   labels: {}
+  owner: ""
   tunnelZone:
     kind: KIND_VXLAN
     hosts:

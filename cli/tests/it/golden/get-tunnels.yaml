@@ -19,6 +19,7 @@ resources:
   etag: "41"
   description: ""
   labels: {}
+  owner: ""
   tunnel:
     zone: underlay
     remote: "192.0.2.9"

@@ -16,9 +16,17 @@ resources:
     reconciling: false
     createRevision: "12"
     updateRevision: "41"
+    readiness:
+      name: vlanLinks/gw/10
+      ready: true
+      forwarder: gw-a
+      vni: 5001
+      reason: ""
+      message: ""
   etag: "41"
   description: ""
   labels: {}
+  owner: ""
   vlanLink:
     gatewayBridge: gw
     vid: 10

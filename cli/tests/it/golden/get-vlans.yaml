@@ -14,4 +14,12 @@ vlans:
   accessPorts:
   - p1
   description: ""
+  readiness:
+    name: vlanLinks/gw/10
+    ready: true
+    forwarder: gw-a
+    vni: 5001
+    reason: ""
+    message: ""
+  owner: ""
 revision: "57"

@@ -11,6 +11,10 @@ peers:
   - address: "192.0.2.3"
     link: "%up0:40"
     mac: "52:54:00:00:02:03"
+    state: STATE_UNSPECIFIED
+    inUse: false
+    failures: "0"
+    mtu: 0
   mtu: 1500
   pathMtu:
     mtu: 1500

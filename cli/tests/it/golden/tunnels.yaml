@@ -11,6 +11,10 @@ peers:
   - address: "192.0.2.2"
     link: "%up0:40"
     mac: "52:54:00:00:02:02"
+    state: STATE_UNSPECIFIED
+    inUse: false
+    failures: "0"
+    mtu: 0
   mtu: 1500
   pathMtu:
     mtu: 1500
@@ -57,6 +61,10 @@ peers:
   - address: "192.0.2.3"
     link: "%up0:40"
     mac: "52:54:00:00:02:03"
+    state: STATE_UNSPECIFIED
+    inUse: false
+    failures: "0"
+    mtu: 0
   mtu: 1500
   pathMtu:
     mtu: 1500
@@ -99,9 +107,17 @@ peers:
   - address: 2001:db8::fe
     link: "%up0:40"
     mac: ""
+    state: STATE_UNSPECIFIED
+    inUse: false
+    failures: "0"
+    mtu: 0
   - address: 2001:db8::ff
     link: "%up0:40"
     mac: ""
+    state: STATE_UNSPECIFIED
+    inUse: false
+    failures: "0"
+    mtu: 0
   mtu: 1500
   pathMtu:
     mtu: 1500

@@ -14,10 +14,12 @@ links:
     mac: "52:54:00:00:02:02"
     state: STATE_REACHABLE
     duration: 12s
+    silent: false
   - address: 2001:db8::fe
     mac: ""
     state: STATE_FAILED
     duration: 95s
+    silent: false
   counters:
     rxPackets: "36000"
     rxOctets: "2376000"
