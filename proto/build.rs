@@ -6,7 +6,7 @@ use std::{env, fs};
 
 use prost::Message;
 
-const FILES: [&str; 22] = [
+const FILES: [&str; 24] = [
     "v1/capture",
     "v1/cluster",
     "v1/config",
@@ -18,6 +18,8 @@ const FILES: [&str; 22] = [
     "v1/host",
     "v1/interfaces",
     "v1/lags",
+    "v1/link_readiness",
+    "v1/rate_limit",
     "v1/readiness",
     "v1/redundancy",
     "v1/resources",

@@ -15,9 +15,10 @@ from .errors import NotReady, refusal
 from .members import Attempts, Members
 from .v1 import config_pb2 as config
 from .v1.config_pb2_grpc import GatewayConfigStub
+from .v1.link_readiness_pb2 import LinkReadiness
 from .v1.readiness_pb2 import WaitReadyRequest
 from .v1.readiness_pb2_grpc import GatewayReadinessStub
-from .v1.resources_pb2 import LinkReadiness, Resource, ResourceKind, VlanLink
+from .v1.resources_pb2 import Resource, ResourceKind, VlanLink
 from .watch import Change, Cursor, Listing
 
 Step = config.CreateResourceRequest | config.UpdateResourceRequest | config.DeleteResourceRequest

@@ -7,7 +7,7 @@ import grpc
 from google.rpc.error_details_pb2 import BadRequest, ErrorInfo
 from google.rpc.status_pb2 import Status
 
-from .v1.resources_pb2 import LinkReadiness
+from .v1.link_readiness_pb2 import LinkReadiness
 
 _Code = grpc.StatusCode
 
