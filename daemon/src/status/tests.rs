@@ -217,9 +217,9 @@ fn missing_vni_remedy_points_to_ovn_in_an_ovsdb_zone() {
 fn link_that_ovn_has_not_bound_is_not_advised_to_set_a_vni() {
     let site = "hosts: [{name: gw-a, vtep: 192.0.2.1}, {name: gw-b, vtep: 192.0.2.2}]\n\
         tunnelZones: [{name: dc, kind: vxlan, hosts: [gw-a, gw-b], controlPlane: ovsdb}]\n\
-        bridges: [{name: web}]\ngatewayBridges: [{name: gw}]\n\
-        trunks: [{name: a, gatewayBridge: gw, host: gw-a, interface: p0}, \
-        {name: b, gatewayBridge: gw, host: gw-b, interface: p0}]\n\
+        bridges: [{name: web}]\ngatewayBridges: [{name: gw, mode: mlag}]\n\
+        lags: [{name: bond, members: [{host: gw-a, interface: p0}, {host: gw-b, interface: p0}]}]\n\
+        trunks: [{name: t, gatewayBridge: gw, lag: bond}]\n\
         vlanLinks: [{gatewayBridge: gw, vid: 100, bridge: web}]";
 
     let found = conditions(&host(site, &["p0"]), Duration::ZERO);
