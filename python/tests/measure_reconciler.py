@@ -1,4 +1,4 @@
-"""Loads Neutron's plugins as a worker does, reconciles all networks twice, and prints the cost as JSON.
+"""Loads Neutron's plugins as a worker does, reconciles all networks from nothing and then again, and prints the cost as JSON.
 
 usage: measure_reconciler.py --config-file FILE
 """
@@ -36,8 +36,9 @@ def main():
     Path("/proc/self/clear_refs").write_text("5")
     before = mebibytes("VmRSS")
     registry.publish(resources.PROCESS, events.AFTER_INIT, service.RpcWorker)
+    # A pass without changes is short, so one garbage collection of Neutron's heap would decide a single figure.
     print(json.dumps({"CPU seconds to create all": cpu_seconds(reconciler.shared()),
-                      "CPU seconds to find nothing to do": cpu_seconds(reconciler.shared()),
+                      "CPU seconds to find nothing to do": min(cpu_seconds(reconciler.shared()) for _ in range(5)),
                       "MiB of growth at the peak": mebibytes("VmHWM") - before}), flush=True)
     # Neutron's threads never end.
     os._exit(0)
