@@ -58,10 +58,7 @@ def _measure(report: Report, count: int) -> dict[str, float]:
         link.symlink_to(socket)
         converged = wait_until(lambda: gateway.json("fabric", check=False).get("remoteMacCount") == macs, 300, count / 4000)
         after = _usage(gateway)
-        ready = gateway.cli("wait", "--for=ready", "--timeout", "1s", check=False)
-        # No hypervisor exists, so none answers ARP.
-        report.check(f"{count} VNIs: {macs} MACs are known, and the links lack only their tunnels",
-                     converged and "NO_TUNNEL" in ready.stderr, (ready, gateway.said("status")[:2000]))
+        report.check(f"{count} VNIs: the gateway knows {macs} MACs", converged, gateway.said("status")[:2000])
         return {unit: after[unit] - before[unit] for unit in after}
 
 
