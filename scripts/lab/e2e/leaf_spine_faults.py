@@ -147,9 +147,11 @@ class Campaign:
                            wait_until(is_named, PATIENCE, 0.3), self._conditions())
 
     def _check_healthy(self, when: str) -> bool:
-        is_healthy = wait_until(lambda: self._net.has_all_routes() and not self._conditions(), _REPAIR_PATIENCE, 0.5)
-        self._report.check(f"  {when}: all routes are there, and every host is OK", is_healthy,
-                           "" if is_healthy else (self._net.has_all_routes(), self._conditions()))
+        net = self._net
+        is_healthy = wait_until(lambda: net.has_all_routes() and net.uses_all_paths() and not self._conditions(),
+                                _REPAIR_PATIENCE, 0.5)
+        self._report.check(f"  {when}: all routes and paths are in use, and every host is OK", is_healthy,
+                           "" if is_healthy else f"{self._conditions()}\n{net.describe_routing()}")
         return self._check_traffic(f"  {when}") and is_healthy
 
     def _check_traffic(self, what: str) -> bool:

@@ -81,7 +81,9 @@ def _tap(uplink: str) -> str:
 def _frr_configuration(node: str) -> str:
     """A host announces only its own VTEP, so it carries no transit traffic."""
     is_host, links, loopback = node in ROUTERS_OF, _routed_ports(node), _LOOPBACK[node]
-    lines = ["frr defaults datacenter", "interface lo", f"ip address {loopback}/32", "exit"]
+    # The kernel prunes its next-hop groups when a link goes down, and FRR 8.4 does not restore them.
+    lines = ["frr defaults datacenter", "no zebra nexthop kernel enable",
+             "interface lo", f"ip address {loopback}/32", "exit"]
     for cable, near, _ in links:
         lines += [f"interface {_tap(near.device) if is_host else near.device}", f"ip address {cable.address(near)}/31", "exit"]
     lines += ["bfd", "profile fabric", "transmit-interval 200", "receive-interval 200", "detect-multiplier 5", "exit", "exit",
@@ -137,6 +139,7 @@ class LeafSpine(Pair):
         timers = (f"mcast_{timer}_interval {_DAY_IN_CENTISECONDS}" for timer in ("query", "startup_query", "membership"))
         snooping = "mcast_snooping 1 mcast_querier 1 mcast_igmp_version 3 mcast_query_response_interval 100"
         self._bridge(SERVER_SWITCH, ("server", *LEAVES), " ".join((snooping, *timers)))
+        self.routers: dict[str, Router] = {}
         for node in _ASN:
             with inside(self.spaces[node]):
                 write_sysctl("net/ipv4/ip_forward", int(node not in ROUTERS_OF))
@@ -146,7 +149,8 @@ class LeafSpine(Pair):
                     # The kernel also sees the frames of an af_packet link, and must answer only on the tap.
                     write_sysctl(f"net/ipv4/conf/{uplink}/rp_filter", 1)
                     write_sysctl(f"net/ipv4/conf/{uplink}/arp_ignore", 8)
-            Router(self.lab, self.spaces[node], node).configure(_frr_configuration(node))
+            self.routers[node] = Router(self.lab, self.spaces[node], node)
+            self.routers[node].configure(_frr_configuration(node))
 
     def _bridge(self, node: str, ports: tuple[str, ...], options: str) -> None:
         commands = [f"link add name lan type bridge ageing_time {_DAY_IN_CENTISECONDS} {options}",
@@ -172,6 +176,15 @@ class LeafSpine(Pair):
             spread = {route["dst"] for route in routes if len(route.get("nexthops", ())) == 2}
             return {_LOOPBACK[host] for host in hosts} <= spread
         return all(is_spread(leaf, (COMPUTE,)) for leaf in LEAVES) and all(is_spread(spine, GATEWAYS) for spine in SPINES)
+
+    def uses_all_paths(self) -> bool:
+        """Whether every host sends to every peer by both uplinks, so that no path is in its hold-down."""
+        return all([hop.get("inUse") for hop in peer.get("nextHops", ())] == [True, True]
+                   for gateway in self.gateways.values() for peer in gateway.peers().values())
+
+    def describe_routing(self) -> str:
+        return "".join(f"{node}:\n{self.routers[node].tell('show bgp summary', 'show bfd peers brief')}"
+                       f"{run('ip', '-n', self.spaces[node], 'route', 'show').stdout}" for node in (*LEAVES, *SPINES))
 
     def set_carrier(self, ports: list[Port], *, up: bool) -> None:
         """Sets ports of one switch down or up, and with them the carrier of their cables."""
