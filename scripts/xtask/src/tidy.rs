@@ -100,9 +100,7 @@ fn has_word(text: &str, word: &str) -> bool {
 
 fn too_long(file: &File) -> Vec<String> {
     let lines = file.text.lines().count();
-    // A released message cannot move to another file: generated clients import it by the file's name.
-    let can_split = !file.path.starts_with("proto/proto/sluice/v1/");
-    if is_source(&file.path) && can_split && lines >= LONGEST_FILE {
+    if is_source(&file.path) && lines >= LONGEST_FILE {
         vec![format!("{}: {lines} lines; split it, the limit is {LONGEST_FILE}", file.path)]
     } else {
         Vec::new()

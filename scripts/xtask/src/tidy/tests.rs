@@ -24,7 +24,6 @@ fn source_files_are_limited_to_599_lines() {
     assert_eq!(too_long(&file("a.rs", &"x\n".repeat(600))).len(), 1);
     assert!(too_long(&file("a.rs", &"x\n".repeat(599))).is_empty());
     assert!(too_long(&file("Cargo.lock", &"x\n".repeat(600))).is_empty());
-    assert!(too_long(&file("proto/proto/sluice/v1/a.proto", &"x\n".repeat(600))).is_empty());
 }
 
 #[test]
