@@ -179,6 +179,8 @@ impl Authenticator {
             Err(Failure::new(ErrorReason::NotInThisRelease, message))
         } else {
             let reads = [Method::GET, Method::HEAD, Method::OPTIONS].contains(request.method());
+            // `WaitReady` only reads, and is a POST because its list of names may be long.
+            let reads = reads || path == "/v1:waitReady";
             let needed = if reads { ApiRole::Viewer } else { ApiRole::Provisioner };
             roles::require_role(&format!("{} {path}", request.method()), needed, &caller)
         };
