@@ -83,15 +83,17 @@ def _guests(report: Report, pair: OvnPair) -> None:
     # The frames may have gone by the other gateway, which has its own controller.
     report.check("`sluice fabric` shows the hypervisors and the guests", wait_until(lambda: not missing(), PATIENCE, 0.2),
                  missing())
-    pair.chassis["hv-3"].unplug()
-    # As in a live migration, the port is never unbound.
-    pair.central.nbctl("lsp-set-options", "vm-2", "requested-chassis=hv-2,hv-3")
+    for name in ("hv-2", "hv-3"):
+        pair.chassis[name].unplug()
     pair.chassis["hv-3"].plug("vm-2")
-    wait_until(lambda: pair.central.find("port_binding", "additional_chassis", "logical_port=vm-2"), PATIENCE, 0.1)
-    pair.central.nbctl("lsp-set-options", "vm-2", "requested-chassis=hv-3")
-    pair.chassis["hv-2"].unplug()
-    report.check("a guest migrates in silence: the gateway hears of it from OVN",
-                 gateway.wait_mac(numbered.address(12), f"@{pair.hypervisors['hv-3'].v4}"), gateway.macs())
+    mac, place = numbered.address(12), pair.hypervisors["hv-3"].v4
+
+    def has_followed() -> bool:
+        # If OVN has removed its row meanwhile, the MAC has no entry until the guest sends.
+        return (f"{mac} {place}" in gateway.said("fabric", "macs")
+                and all(entry["port"] == f"@{place}" for entry in gateway.macs(mac=mac)))
+    report.check("a guest migrates in silence: the gateway hears of it from OVN, and forgets the old hypervisor",
+                 wait_until(has_followed, PATIENCE, 0.2), (gateway.said("fabric", "macs"), gateway.macs()))
     pair.reaches("at its new place", "hv-3", 12)
     report.check("the hypervisor that it has left is no peer any more",
                  wait_until(lambda: pair.hypervisors["hv-2"].v4 not in gateway.said("fabric", "peers"), PATIENCE, 0.2))
