@@ -143,8 +143,8 @@ def _faults(report: Report, net: Network) -> None:
                  net.status())
     net.set_cable("eth2", "down")
     report.check("without both, the link is down",
-                 wait_until(lambda: ("LINK_DOWN", "%bond0:40") in gateway.reasons(), PATIENCE, 0.1)
-                 and not net.link().get("linkUp"), net.status())
+                 wait_until(lambda: ("LINK_DOWN", "%bond0:40") in gateway.reasons() and not net.link().get("linkUp"),
+                            PATIENCE, 0.1), net.status())
     net.set_cable("eth1", "up")
     report.check("it returns on the first member alone", net.wait_members("eth1") and net.forwards(), net.status())
     net.set_cable("eth2", "up")
@@ -158,13 +158,14 @@ def _restart(report: Report, net: Network) -> None:
     report.check("the underlay keeps the LAG from being deleted", "in use by hosts/gw-a" in refused.stderr, refused.stderr)
     link = {"lag": "bond0", "vlan": 40, "addresses": [f"{_OWN[4]}/24", f"{_OWN[6]}/64"], "kernel": "tap0"}
     gateway.apply(json.dumps({"hosts": [{"name": "gw-a", "vtep": list(_OWN.values()), "underlay": [link]}]}))
-    total = gateway.accounting()
-    report.check("every frame is accounted for", total["difference"] == 0, total)
+    report.check("every frame is accounted for", wait_until(lambda: gateway.accounting()["difference"] == 0, PATIENCE, 0.1),
+                 gateway.accounting())
     gateway.stop()
     execute("ip", "-n", net.space, "link", "delete", "eth1")
     gateway.restart()
     report.check("after a restart without the first NIC, the link and its tap have the same MAC",
-                 net.wait_members("eth2") and net.link()["mac"] == mac == device_mac(net.space, "tap0"), net.link())
+                 net.wait_members("eth2")
+                 and wait_until(lambda: net.link()["mac"] == mac == device_mac(net.space, "tap0"), PATIENCE, 0.1), net.link())
     join(Leg("gw-a", 1, net.space, "tap0", _OWN[4], _OWN[6], "", "", routed=False))
     report.check("and the kernel answers ping through the LAG", net.answers_ping(), net.status())
 

@@ -73,7 +73,7 @@ class Scene:
     def has_paths(self, host: int, *states: str) -> bool:
         """Whether the paths of a host come to be in these states, with flows on those that are up."""
         def paths() -> list[tuple[str, bool]]:
-            hops = self.gateways[host - 1].peers()[f"gw-{3 - host}"].get("nextHops", [])
+            hops = self.gateways[host - 1].peers().get(f"gw-{3 - host}", {}).get("nextHops", [])
             return [(hop.get("state"), hop.get("inUse", False)) for hop in hops]
         return bool(wait_until(lambda: paths() == [(f"STATE_{state}", state == "UP") for state in states], PATIENCE, 0.1))
 
