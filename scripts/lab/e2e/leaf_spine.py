@@ -1,16 +1,19 @@
-"""A sample of `leaf_spine_matrix`: the forwarder's leaf fails in silence, which takes its trunk and an uplink of each gateway."""
+"""Each cable and each switch of a leaf-spine network fails in turn, with and without carrier."""
+
+import os
+import re
 
 from ..parts import Part, Weight
 from ..report import Report
 from .leaf_spine_faults import Campaign, all_faults
-from .leaf_spine_network import LEAF_OF, LeafSpine
+from .leaf_spine_network import LeafSpine
 
-PART = Part(weight=Weight.HEAVY)
+PART = Part(weight=Weight.LONGEST, command="soak leaf-spine", in_ci=False)
 
 
 def run(report: Report) -> None:
-    report.title("Two leaves and two spines")
+    report.title("Two leaves and two spines: every cable and switch")
+    wanted = re.compile(os.environ.get("SLUICE_LAB_ONLY", ""))
     with LeafSpine(report) as net:
         net.form()
-        sample = ("spine-1 is down", f"{LEAF_OF[net.holder()]} is silent")
-        Campaign(report, net).run([fault for fault in all_faults() if fault.name in sample])
+        Campaign(report, net).run([fault for fault in all_faults() if wanted.search(fault.name)])
