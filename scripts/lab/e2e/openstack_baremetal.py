@@ -23,7 +23,7 @@ def run(report: Report) -> None:
         guest = cloud.guest(neutron.create("port", name="vm", network_id=network["id"]), "hv-1")
         status, _ = neutron.request("POST", "ports", {"port": {"network_id": network["id"], **_BINDING}})
         report.check("the default policy keeps an administrator from setting a binding profile", status == 403, status)
-        (neutron.folder / "policy.yaml").write_text(block("yaml"))
+        (neutron.folder / "policy.yaml").write_text(block("yml"))
         cloud.administrator("To bind a server")
         port = neutron.find("port", "metal")
         report.check("the port becomes ACTIVE", _becomes(cloud, port, "ACTIVE"), neutron.find("port", "metal"))
