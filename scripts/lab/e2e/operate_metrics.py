@@ -43,8 +43,8 @@ INTERFACES = {
     A: {"up0": 1600, "trunk": 1500, "vm1": 1500, "vm2": 1500, "vm3": 1400},
     B: {"up0": 1600, "trunk": 1500, "eth1": 1500, "eth2": 1500, "eth3": 1500, "jumbo": 9000},
 }
-# Only a NIC has a speed.
-WITHOUT_SERIES = {"sluice_interface_speed_bytes"}
+# Only a NIC has a speed, and only a peer with several paths has series for them.
+WITHOUT_SERIES = {"sluice_interface_speed_bytes", "sluice_tunnel_path_up", "sluice_tunnel_path_failures_total"}
 
 
 @dataclass(frozen=True)
