@@ -20,7 +20,8 @@ class CatalogTest(unittest.TestCase):
         self.assertEqual(listed, set(self.parts) - set(catalog.select(self.parts)))
 
     def test_each_family_has_a_part_in_ci(self):
-        families = {name.partition("_")[0] for name in self.parts if "_" in name} - {"chaos"}
+        # Installing and starting Neutron takes minutes. CI tests the drivers' client and their plan in `python_client`.
+        families = {name.partition("_")[0] for name in self.parts if "_" in name} - {"chaos", "openstack"}
         self.assertLessEqual(families, {name.partition("_")[0] for name in catalog.select(self.parts)})
 
     def test_a_part_outside_ci_needs_a_command(self):
