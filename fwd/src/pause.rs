@@ -19,8 +19,8 @@ impl Pause {
     /// call.
     const LONG_BURST: usize = BURST / 2;
 
-    /// Returns the pause after storm control or rate limits dropped a whole burst of `frames`. Trunks and underlay links never pause:
-    /// their queues also hold other senders' frames, LACP and BFD.
+    /// Returns the pause after storm control or rate limits dropped a whole burst of `frames`. Trunks and underlay
+    /// links never pause: their queues also hold other senders' frames, LACP and BFD.
     #[inline]
     pub(crate) const fn after_excess(interface: &InterfaceImage, frames: usize) -> Self {
         let is_shared =

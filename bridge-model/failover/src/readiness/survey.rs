@@ -39,7 +39,7 @@ pub struct HostProgress {
     pub is_partial: bool,
 }
 
-/// What one member has found out about the other hosts.
+/// The gateways' answers and the hosts' progress, as collected by one member.
 #[derive(Debug)]
 pub struct Survey<'a> {
     pub state: &'a Replicated,

@@ -5,8 +5,8 @@
 //! | a host that acknowledges probes | a copy of each BFD packet on every path | the [`PathTrailer`] of its BFD packets, which come by all of its own paths |
 //! | any other | a short ping on every path | the echo reply |
 //!
-//! Acknowledgements test one direction, so a fault on the way back condemns no path. A peer with one path gets no
-//! probes.
+//! Acknowledgements test one direction, so a fault on the way back marks no path as lost. A peer with one path gets
+//! no probes.
 
 use std::time::Duration;
 

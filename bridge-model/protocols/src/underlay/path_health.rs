@@ -2,7 +2,7 @@
 //!
 //! All paths are probed in numbered rounds. A path is lost when it lags behind a path whose probes arrive. No clock
 //! takes part in that verdict, so a stalled host, a dead peer or a dead return path, which silence all paths alike,
-//! condemn none.
+//! mark none as lost.
 //!
 //! ```text
 //!  Up ---lags, or its next hop is silent---> Lost, NextHopSilent

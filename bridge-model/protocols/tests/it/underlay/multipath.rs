@@ -16,7 +16,7 @@ use PathState::{HoldDown, Lost, NextHopSilent, Up};
 /// The detection time of the BFD sessions, and the time that packets spend on the way.
 const DETECTION: Duration = Duration::from_millis(300 + 6);
 
-/// What the second host is to the first.
+/// The kind of peer that the first host sees in the second.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Host,
