@@ -163,6 +163,10 @@ impl Replicated {
                 || change.is_of(author.owner())
                 || ending.is_some_and(|record| record.touches(&change.object))
         });
+        // Undoing only later changes would keep the pending change and cancel its timer.
+        if !objects.is_empty() && ending.is_some_and(|record| record.revision <= to) {
+            self.check_no_pending_confirm()?;
+        }
         Ok(Plan { is_beside_pending, ..Plan::new(Cause::Rollback(to), objects) })
     }
 

@@ -207,6 +207,16 @@ fn rollback_undoes_all_of_the_authors_pending_change() {
 }
 
 #[test]
+fn forced_rollback_of_later_changes_does_not_confirm_a_pending_change() {
+    let mut cluster = shared();
+    let pending = revision(&cluster.act(PERSON, on_trial(vec![put(gateway("new"))])));
+    cluster.edit(NEUTRON, vec![put(bridge("a"))]);
+
+    assert!(matches!(cluster.refusal("force", back_to(pending)), Refusal::TrialPending(_)));
+    assert!(cluster.state.pending_confirm.is_some());
+}
+
+#[test]
 fn limits_of_a_credential_hold_on_every_path_even_with_force() {
     let who = "force kinds=bridges,vlanLinks gatewayBridges=gw vids=100-199";
     let mut cluster = shared();
