@@ -13,18 +13,21 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use bridge_model::catalog::condition::Reason;
+use bridge_model::preflight::lint::{Line, Lint};
 use bridge_model::replicated::{MAX_ADDRESSES, MemberRole, Replicated, WallTime};
 use bridge_model::text::escape_lines;
-use bridge_model::topology::{Topology, VlanSet};
+use bridge_model::topology::{ObjectRef, Topology, VlanSet};
 use bridge_model::types::{Name, Revision};
 use clap::Parser;
 use cluster_raft::node::Timing;
+use parking_lot::Mutex;
 use proto::failure::Failure;
 use proto::v1::{self, ErrorReason};
 use tokio::signal::unix::{SignalKind, signal};
 use tonic::service::Routes;
 
-use crate::api::{Api, Listener, LocalHost, VlanFault};
+use crate::api::{Api, Listener, LocalHost, VlanFault, condition};
 use crate::control_socket::{self, SocketError};
 use crate::host::{Cluster, Options};
 use crate::metrics::{self, MemberMetrics, Scrape};
@@ -136,7 +139,7 @@ async fn serve(arguments: Arguments) -> Result<(), String> {
         tokio::spawn(metrics::serve(address, Arc::new(source)));
     }
     let audit = cluster.audit();
-    let host = Arc::new(Witness { cluster: cluster.clone() });
+    let host = Arc::new(Witness { cluster: cluster.clone(), lint: Mutex::default() });
     let api = Api::new(Arc::new(cluster.clone()), host, audit.clone(), |_| Routes::default(), &[])
         .await
         .map_err(|error| format!("cannot serve the API: {error}"))?;
@@ -193,6 +196,8 @@ impl metrics::Source for WitnessMetrics {
 #[derive(Debug)]
 struct Witness {
     cluster: Cluster,
+    /// The findings about the site that a client last read.
+    lint: Mutex<Lint>,
 }
 
 #[tonic::async_trait]
@@ -222,6 +227,16 @@ impl LocalHost for Witness {
 
     fn conditions(&self) -> Vec<v1::Condition> {
         VlanFault::all(&self.cluster.coverage()).into_iter().map(Into::into).collect()
+    }
+
+    fn conditions_of(&self, objects: &[ObjectRef]) -> Vec<v1::Condition> {
+        let mut lint = self.lint.lock();
+        *lint = lint.follow(&self.cluster.state().topology);
+        let warnings = objects.iter().flat_map(|object| lint.warnings.about(object));
+        let warnings = warnings.map(Line::from).map(|Line { object, message, remedy }| {
+            v1::Condition { remedy, ..condition(Reason::ConfigWarning, object, message) }
+        });
+        self.conditions().into_iter().chain(warnings).collect()
     }
 
     fn effective_mtu(&self, _bridge: &Name) -> Option<u32> {

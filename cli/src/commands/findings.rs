@@ -104,8 +104,10 @@ fn marked(condition: &Condition, severity: Severity, colour: Colour) -> String {
         Some(duration) => format!("   for {}", span(Some(duration))),
         None => String::new(),
     };
+    let host = condition.host.as_ref().map(|host| format!(" on {}", Escaped(host)));
+    let host = host.unwrap_or_default();
     let mut text = format!(
-        "  {} {}: {}{since}   [{}]\n",
+        "  {} {}{host}: {}{since}   [{}]\n",
         colour.paint(tone, mark),
         Escaped(&condition.object),
         indented(&condition.message, 7),

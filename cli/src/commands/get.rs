@@ -5,16 +5,18 @@ mod watch;
 
 use std::io::Write;
 
+use bridge_model::catalog::condition::Reason;
 use bridge_model::replicated::Object;
 use bridge_model::site;
+use bridge_model::text::BitRate;
 use bridge_model::topology::{Failover, Filter, ObjectRef, Selector, Topology};
 use bridge_model::types::Name;
 use proto::v1::condition::Severity;
 use proto::v1::resource::Spec;
 use proto::v1::{
     AdminState, BfdTimers, ExportRequest, GetResourceRequest, Host, ListResourcesRequest,
-    ListResourcesResponse, MacLimit, Resource, ResourceStatus, Trunk, TunnelZone, host, mac_limit,
-    tunnel_zone,
+    ListResourcesResponse, MacLimit, RateLimit, Resource, ResourceStatus, Trunk, TunnelZone, host,
+    mac_limit, tunnel_zone,
 };
 
 use super::apply::as_json;
@@ -57,11 +59,15 @@ impl Criteria {
     }
 }
 
-/// Selects the hosts listed in each object's status: all, or only those that lag behind.
+/// The parts of each object's status that a listing needs.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Hosts {
-    All,
-    Behind,
+enum Detail {
+    /// The conditions on the object's hosts, and the progress of every host.
+    Full,
+    /// The same conditions, and only the hosts that lag behind.
+    Brief,
+    /// No conditions of other hosts, so that the daemon need not ask them.
+    Local,
 }
 
 /// Shows one object, or those of a kind.
@@ -110,13 +116,13 @@ pub(super) async fn run<W: Write>(
         return watch::run(client, kind, watch::Tracker::new(name, wanted), out).await;
     }
     let shows_hosts = matches!(out.format, Format::Json | Format::Yaml) && !given.export;
-    let hosts = if shows_hosts { Hosts::All } else { Hosts::Behind };
+    let detail = if shows_hosts { Detail::Full } else { Detail::Brief };
     let list = match &name {
         Some(name) => {
             let resources = vec![fetch(client, kind, name).await?];
             ListResourcesResponse { resources, ..Default::default() }
         }
-        None => pages(client, kind, &wanted, hosts).await?,
+        None => pages(client, kind, &wanted, detail).await?,
     };
     if given.export {
         return export(list.resources.iter().map(model).collect::<Result<Vec<_>, _>>()?, out);
@@ -227,14 +233,14 @@ pub(super) async fn select(
     selector: &Selector,
 ) -> Result<ListResourcesResponse, Failure> {
     let wanted = Criteria { selector: selector.clone(), ..Criteria::default() };
-    pages(client, kind, &wanted, Hosts::Behind).await
+    pages(client, kind, &wanted, Detail::Local).await
 }
 
 async fn pages(
     client: &Client,
     kind: Kind,
     wanted: &Criteria,
-    hosts: Hosts,
+    detail: Detail,
 ) -> Result<ListResourcesResponse, Failure> {
     let task = format!("list {}", kind.collection());
     let progress = Progress::start(&task);
@@ -247,7 +253,8 @@ async fn pages(
             page_token: std::mem::take(&mut all.next_page_token),
             label_selector: wanted.selector.to_string(),
             filter: wanted.filter.to_string(),
-            brief_status: hosts == Hosts::Behind,
+            brief_status: detail != Detail::Full,
+            local_conditions: detail == Detail::Local,
             owner: wanted.owner.as_ref().map(ToString::to_string).unwrap_or_default(),
         };
         let page = client.call(&task, config.list_resources(request)).await?;
@@ -305,6 +312,9 @@ fn table(kind: Kind, resources: &[Resource], format: Format) -> Table {
     }
     all.push("CONDITION");
     if format == Format::Wide {
+        if matches!(kind, Kind::AccessPort | Kind::VlanLink) {
+            all.extend(["INGRESS LIMIT", "EGRESS LIMIT"]);
+        }
         all.extend(["DESCRIPTION", "LABELS"]);
     }
     let mut table = Table::new(&all);
@@ -325,6 +335,7 @@ fn table(kind: Kind, resources: &[Resource], format: Format) -> Table {
             Severity::Warning | Severity::Error => format!("{}: {}", worst.reason, worst.message),
         }));
         if format == Format::Wide {
+            cells.extend(rate_limit_cells(resource).into_iter().flatten());
             cells.extend(metadata_cells(resource));
         }
         table.row(cells);
@@ -332,13 +343,33 @@ fn table(kind: Kind, resources: &[Resource], format: Format) -> Table {
     table
 }
 
+/// Formats the ingress and egress limit, for the kinds that have them.
+fn rate_limit_cells(resource: &Resource) -> Option<[String; 2]> {
+    let limit = match resource.spec.as_ref()? {
+        Spec::AccessPort(port) => port.rate_limit,
+        Spec::VlanLink(link) => link.rate_limit,
+        _ => return None,
+    };
+    let RateLimit { ingress, egress } = limit.unwrap_or_default();
+    let rate = |bits: Option<u64>| Some(BitRate::new(bits?).ok()?.to_string());
+    Some([ingress, egress].map(|bits| rate(bits).unwrap_or_default()))
+}
+
 fn metadata_cells(resource: &Resource) -> [String; 2] {
     let labels = resource.labels.iter().map(|(key, value)| format!("{key}={value}"));
     [resource.description.clone(), labels.collect::<Vec<_>>().join(",")]
 }
 
-/// Formats the PROGRAMMED cell: this host's state, unless another host refuses the revision.
+/// Whether a host of the object does not answer.
+pub(super) fn has_silent_host(status: &ResourceStatus) -> bool {
+    status.conditions.iter().any(|found| found.reason == Reason::MemberSilent.word())
+}
+
+/// Formats the PROGRAMMED cell: this host's state, unless another host is silent or refuses the revision.
 pub(super) fn programmed(status: &ResourceStatus) -> String {
+    if has_silent_host(status) {
+        return "unknown".to_owned();
+    }
     match status.hosts.iter().find(|host| !host.programmed && !host.refusal.is_empty()) {
         Some(refusing) if status.programmed => format!("not on {}", refusing.host),
         _ => yes_no(status.programmed).to_owned(),

@@ -45,6 +45,7 @@ fn condition(severity: Severity, reason: &str, object: &str, words: [&str; 3]) -
         remedy,
         duration: Some(span(41)),
         cause: None,
+        host: None,
     }
 }
 

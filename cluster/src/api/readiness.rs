@@ -4,8 +4,6 @@ mod messages;
 mod service;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::time::Duration;
 
 use bridge_model::replicated::{Member, Replicated};
 use bridge_model::topology::LinkKey;
@@ -18,21 +16,12 @@ use prost::Message as _;
 use proto::v1;
 
 pub(super) use self::service::ReadinessService;
-use super::{Backend, LocalHost};
-use crate::host::{Call, Report, SILENCE};
+use super::survey::Surveyor;
+use crate::host::{Report, SILENCE};
 
 const GET_HOST: &str = "/sluice.v1.GatewayReadiness/GetHostReadiness";
 /// Maximum number of links in one request to a gateway. So many of the longest names fit into a relayed request.
 const LINKS_PER_CALL: usize = 2000;
-/// Timeout for a gateway's answer.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Finds the readiness of links on behalf of a client.
-#[derive(Clone, Debug)]
-pub(super) struct Surveyor {
-    pub(super) backend: Arc<dyn Backend>,
-    pub(super) host: Arc<dyn LocalHost>,
-}
 
 impl Surveyor {
     /// Returns the readiness of those of `keys` that `state` has, in their order.
@@ -85,14 +74,11 @@ impl Surveyor {
         let mut all = HostLinks::default();
         for (index, keys) in keys.chunks(LINKS_PER_CALL).enumerate() {
             let names = keys.iter().map(messages::resource_name).collect();
-            let request = v1::GetHostReadinessRequest { names }.encode_to_vec().into();
-            let call = Call { caller: caller.clone(), method: GET_HOST.to_owned(), request };
-            let answer = tokio::time::timeout(ANSWER_TIMEOUT, self.backend.relay(gateway, call))
+            let request = v1::GetHostReadinessRequest { names }.encode_to_vec();
+            let answer: v1::GetHostReadinessResponse = self
+                .call(caller, gateway, GET_HOST, request)
                 .await
-                .map_err(|_| format!("{name} does not answer; see `sluice cluster status`"))?
                 .map_err(|status| status.message().to_owned())?;
-            let answer = v1::GetHostReadinessResponse::decode(answer)
-                .map_err(|error| format!("the answer of {name} cannot be read: {error}"))?;
             // The first part is the oldest.
             if index == 0 {
                 all.revision.0 = answer.revision;

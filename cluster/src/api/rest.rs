@@ -263,6 +263,7 @@ async fn list(
         label_selector: query.text("labelSelector"),
         filter: query.text("filter"),
         brief_status: query.flag("briefStatus")?,
+        local_conditions: query.flag("localConditions")?,
         owner: query.text("owner"),
     };
     query.end()?;

@@ -41,6 +41,10 @@ pub(super) struct FakeMember {
     pub(super) voters: Mutex<BTreeSet<NodeId>>,
     /// Whether the member is cut off from the leader.
     pub(super) cut_off: Mutex<bool>,
+    /// The encoded answer of a member to every relayed call.
+    pub(super) answers: Mutex<BTreeMap<Name, Result<Vec<u8>, Failure>>>,
+    /// The target of each relayed call.
+    pub(super) called: Mutex<Vec<Name>>,
 }
 
 pub(super) fn name(text: &str) -> Name {
@@ -84,6 +88,8 @@ impl FakeMember {
             report: Mutex::default(),
             voters: Mutex::new([NodeId(1)].into()),
             cut_off: Mutex::new(false),
+            answers: Mutex::default(),
+            called: Mutex::default(),
         };
         let cluster = ClusterId([7; 16]);
         let member = member(1, "gw-a", MemberRole::Gateway);
@@ -197,12 +203,14 @@ impl Backend for FakeMember {
     fn announced(&self, _: NodeId) -> u64 {
         0
     }
-    /// A witness never responds. Every other member responds with an empty message.
+    /// A witness never responds. A member that is not in `answers` responds with an empty message.
     async fn relay(&self, to: &Member, _: Call) -> Result<prost::bytes::Bytes, tonic::Status> {
+        self.called.lock().push(to.name.clone());
         if to.role == MemberRole::Witness {
             std::future::pending::<()>().await;
         }
-        Ok(prost::bytes::Bytes::new())
+        let answer = self.answers.lock().get(&to.name).cloned();
+        Ok(answer.transpose()?.unwrap_or_default().into())
     }
     fn answer_relayed(&self, _: std::sync::Weak<dyn Answerer>) {}
     async fn init(&self) -> Result<v1::InitClusterResponse, Failure> {

@@ -53,16 +53,7 @@ impl fmt::Display for VlanFault {
 
 impl From<VlanFault> for v1::Condition {
     fn from(fault: VlanFault) -> Self {
-        let reason = fault.reason();
-        Self {
-            severity: v1::condition::Severity::Error.into(),
-            reason: reason.word().to_owned(),
-            object: fault.object(),
-            message: fault.to_string(),
-            effect: reason.effect().to_owned(),
-            remedy: reason.remedy().to_owned(),
-            ..Self::default()
-        }
+        super::condition(fault.reason(), fault.object(), fault.to_string())
     }
 }
 

@@ -56,6 +56,9 @@ pub struct Report {
 }
 
 impl Report {
+    /// Maximum number of `findings`.
+    pub const MAX_FINDINGS: usize = 3;
+
     /// Whether the host's tables may lack VLANs that the site gives its trunks.
     pub const fn lacks_vlans(&self) -> bool {
         self.refused.is_some() && !self.runs_all_vlans

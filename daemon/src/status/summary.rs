@@ -1,11 +1,9 @@
 //! The summary of this host's conditions that each status report carries to the other members.
 
+use cluster::host::Report;
 use proto::v1;
 
 use crate::state::conditions::{Condition, Severity};
-
-/// Maximum number of findings in a summary.
-const FINDINGS: usize = 3;
 
 /// Maximum length of a finding's message, in characters.
 const MESSAGE_CHARS: usize = 160;
@@ -31,7 +29,7 @@ pub fn summary(conditions: &[Condition]) -> Vec<v1::Condition> {
             let root = conditions.iter().find(|one| is_root(one));
             findings.extend(root.map(|root| (condition.reason.severity(), root)));
         }
-        if findings.len() == FINDINGS {
+        if findings.len() == Report::MAX_FINDINGS {
             break;
         }
     }

@@ -80,6 +80,24 @@ fn object_refused_by_a_host_is_not_shown_as_programmed() {
 }
 
 #[test]
+fn object_of_a_silent_host_is_not_shown_as_programmed() {
+    let silent = proto::v1::Condition { reason: "MEMBER_SILENT".to_owned(), ..Default::default() };
+    let status =
+        ResourceStatus { programmed: true, conditions: vec![silent], ..Default::default() };
+
+    assert_eq!(programmed(&status), "unknown");
+}
+
+#[test]
+fn rate_limits_in_the_wide_table_parse_back() {
+    let rate = BitRate::new(100_000_000).unwrap().to_string();
+    let port = "accessPorts: [{name: p, bridge: web, rateLimit: {ingress: @}}]";
+    check(port, "INGRESS LIMIT", &[(&rate, &rate)]);
+    let link = "vlanLinks: [{gatewayBridge: gw, vid: 10, bridge: web, rateLimit: {egress: @}}]";
+    check(link, "EGRESS LIMIT", &[(&rate, &rate)]);
+}
+
+#[test]
 fn filter_is_also_applied_client_side() {
     let text = "accessPorts: [{name: p, bridge: web}, {name: q, bridge: db}]";
     let site = site::parse_objects("test", text).unwrap();

@@ -41,6 +41,8 @@ struct Vlan {
     trunks: Vec<String>,
     /// Trunks that have the VLAN as their native VLAN.
     native_on: Vec<String>,
+    /// The host that forwards the VLAN. Empty if none is known.
+    forwarder: String,
     /// Trunks of this host that currently forward the VLAN.
     forwarding_trunks: Vec<String>,
     access_ports: Vec<String>,
@@ -50,6 +52,19 @@ struct Vlan {
     readiness: Option<LinkReadiness>,
     /// The link's owner.
     owner: String,
+}
+
+impl Vlan {
+    fn set_readiness(&mut self, readiness: Option<LinkReadiness>) {
+        if let Some(link) = &readiness {
+            self.forwarder.clone_from(&link.forwarder);
+            let is_unforwarded = matches!(&*link.reason, "TRUNK_DOWN" | "NO_FORWARDER" | "BLOCKED");
+            if self.status == "active" && link.forwarder.is_empty() && is_unforwarded {
+                self.status = "no-forwarder";
+            }
+        }
+        self.readiness = readiness;
+    }
 }
 
 /// Shows all VLANs, or those of `list`: `100-199`, `gw` or `gw/100-199`.
@@ -80,7 +95,7 @@ pub(super) async fn run<W: Write>(
         resources.filter_map(|link| Some((link.name, link.status?.readiness?))).collect();
     let mut vlans = describe(&site, &links, &ports);
     for vlan in &mut vlans {
-        vlan.readiness = readiness.remove(&vlan.name);
+        vlan.set_readiness(readiness.remove(&vlan.name));
     }
     let value = Vlans { vlans, revision: revision.to_string() };
     let names = value.vlans.iter().map(|vlan| vlan.name.clone()).collect();
@@ -169,6 +184,7 @@ fn describe(site: &Topology, links: &[&VlanLink], ports: &[Port]) -> Vec<Vlan> {
             },
             trunks: names(&|_| true),
             native_on: names(&|trunk| trunk.native == Some(key.vid)),
+            forwarder: String::new(),
             forwarding_trunks: names(&forwards),
             access_ports: access_ports.get(&link.bridge).cloned().unwrap_or_default(),
             description: described.map(|it| it.description.clone()).unwrap_or_default(),
@@ -190,6 +206,7 @@ fn table(vlans: &[Vlan], format: Format) -> Table {
         "FORWARDS HERE",
         "ACCESS PORTS",
         "READY",
+        "FORWARDER",
     ];
     let has_owners = vlans.iter().any(|vlan| !vlan.owner.is_empty());
     headings.extend(has_owners.then_some("OWNER"));
@@ -217,6 +234,7 @@ fn table(vlans: &[Vlan], format: Format) -> Table {
             listed(&vlan.forwarding_trunks),
             listed(&vlan.access_ports),
             is_ready,
+            vlan.forwarder.clone(),
         ];
         cells.extend(has_owners.then(|| vlan.owner.clone()));
         if wide {

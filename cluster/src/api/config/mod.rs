@@ -33,7 +33,7 @@ use self::draft::{Draft, DraftError, RequestedStep};
 pub(super) use self::size_limit::SizeBudget;
 pub use self::watch::StreamPermit;
 use super::caller::{AccessControl, acting_as};
-use super::readiness::Surveyor;
+use super::survey::Surveyor;
 use super::{Backend, LocalHost, failures, wire};
 use cluster_security::audit::{Audit, Audited};
 

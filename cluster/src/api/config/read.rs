@@ -12,6 +12,7 @@ use proto::failure::Failure;
 use proto::field::{self, bad};
 use proto::{replicated, resource, v1};
 
+use super::super::conditions::{self, Conditions};
 use super::super::page::{key_before, page, token_after};
 use super::super::{Backend, LocalHost, wire};
 use super::size_limit::{ELEMENT_BYTES, Listed, OMITTED_BYTES, Offset, SizeBudget};
@@ -40,7 +41,7 @@ pub(super) struct Statuses<'a> {
     state: &'a Replicated,
     host: &'a dyn LocalHost,
     applied: Revision,
-    conditions: HashMap<String, Vec<v1::Condition>>,
+    conditions: Conditions,
     hosts: Vec<Progress>,
     is_brief: bool,
     /// The readiness of VLAN links, by resource name.
@@ -52,12 +53,8 @@ impl<'a> Statuses<'a> {
         state: &'a Replicated,
         backend: &dyn Backend,
         host: &'a dyn LocalHost,
-        objects: &[ObjectRef],
+        conditions: Conditions,
     ) -> Self {
-        let mut conditions: HashMap<String, Vec<v1::Condition>> = HashMap::new();
-        for condition in host.conditions_of(objects) {
-            conditions.entry(condition.object.clone()).or_default().push(condition);
-        }
         let applied = host.applied();
         Self {
             state,
@@ -215,7 +212,7 @@ pub(super) fn matching_objects(
     Ok(names.take_while(|name| name.kind == kind).filter(is_wanted).take(count).cloned().collect())
 }
 
-/// The object with its status, if it exists.
+/// The object with its status on this host, if it exists.
 pub(super) fn get_resource(
     state: &Replicated,
     backend: &dyn Backend,
@@ -224,8 +221,8 @@ pub(super) fn get_resource(
 ) -> Option<v1::Resource> {
     let mut resource = v1::Resource::from(&state.topology.object(object)?);
     let stamp = state.stamps.get(object).copied();
-    Statuses::new(state, backend, host, std::slice::from_ref(object))
-        .complete(&mut resource, stamp);
+    let conditions = conditions::local(&backend.options().name, host, std::slice::from_ref(object));
+    Statuses::new(state, backend, host, conditions).complete(&mut resource, stamp);
     Some(resource)
 }
 

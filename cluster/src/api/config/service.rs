@@ -14,7 +14,7 @@ use proto::v1::gateway_config_server::GatewayConfig;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use super::super::{caller, failures, wire};
+use super::super::{caller, conditions, failures, wire};
 use super::change::digest;
 use super::{
     ConfigService, SizeBudget, change_options, confirm_timeout, draft, in_background, read,
@@ -50,17 +50,26 @@ impl ConfigService {
         Ok(v1::ExportResponse { revision, document })
     }
 
-    /// Returns the readiness of the VLAN links among `objects`.
-    async fn readiness(
-        &self,
+    /// Collects the status of `objects`. With `is_local`, their conditions are only those of this host.
+    async fn statuses<'a>(
+        &'a self,
         caller: &Caller,
-        state: &Replicated,
+        state: &'a Replicated,
         objects: &[ObjectRef],
-    ) -> Vec<v1::LinkReadiness> {
+        is_local: bool,
+    ) -> read::Statuses<'a> {
         let keys: Vec<LinkKey> = (objects.iter().filter(|object| object.kind == Kind::VlanLink))
             .filter_map(|link| LinkKey::from_id(&link.id))
             .collect();
-        self.surveyor().survey(caller, state, &keys).await
+        let surveyor = self.surveyor();
+        let readiness = surveyor.survey(caller, state, &keys).await;
+        let conditions = if is_local {
+            conditions::local(&self.backend().options().name, self.host(), objects)
+        } else {
+            surveyor.conditions(caller, state, objects).await
+        };
+        read::Statuses::new(state, self.backend(), self.host(), conditions)
+            .with_readiness(readiness)
     }
 }
 
@@ -165,11 +174,9 @@ impl GatewayConfig for ConfigService {
         let name = request.into_inner().name;
         let object = resource::object("name", &name)?;
         let state = self.backend().state();
-        let found = read::get_resource(&state, self.backend(), self.host(), &object);
-        let mut found = found.ok_or_else(|| failures::not_found(&name))?;
-        if let Some(status) = &mut found.status {
-            status.readiness = self.readiness(&caller, &state, &[object]).await.pop();
-        }
+        let found = state.topology.object(&object).ok_or_else(|| failures::not_found(&name))?;
+        let (mut found, stamp) = (v1::Resource::from(&found), state.stamps.get(&object).copied());
+        self.statuses(&caller, &state, &[object], false).await.complete(&mut found, stamp);
         Ok(Response::new(found))
     }
 
@@ -185,9 +192,7 @@ impl GatewayConfig for ConfigService {
         let state = self.backend().state();
         // Fetch one extra name to detect whether another page follows.
         let names = read::matching_objects(&state, &request, len + 1)?;
-        let readiness = self.readiness(&caller, &state, &names).await;
-        let statuses = read::Statuses::new(&state, self.backend(), self.host(), &names);
-        let statuses = statuses.with_readiness(readiness);
+        let statuses = self.statuses(&caller, &state, &names, request.local_conditions).await;
         let statuses = if request.brief_status { statuses.brief() } else { statuses };
         Ok(Response::new(statuses.page(&names, len, budget)))
     }

@@ -16,8 +16,9 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tonic::{Request, Response, Status};
 
 use super::super::config::SizeBudget;
+use super::super::survey::{ANSWER_TIMEOUT, Surveyor};
 use super::super::{ConfigService, caller, failures, wire};
-use super::{ANSWER_TIMEOUT, GET_HOST, LINKS_PER_CALL, Surveyor, messages};
+use super::{GET_HOST, LINKS_PER_CALL, messages};
 
 const WAIT: &str = "/sluice.v1.GatewayReadiness/WaitReady";
 /// The first pause between two surveys of a wait. Each further one is twice as long.

@@ -13,7 +13,7 @@ export async function objects(cluster, collection) {
   if (cache.revision !== revision) Object.assign(cache, { revision, collections: new Map() });
   const { collections } = cache;
   if (!collections.has(collection)) {
-    const resources = await list(collection, "resources");
+    const resources = await list(collection, "resources", { briefStatus: true, localConditions: true });
     collections.set(collection, new Map(resources.map((resource) => [shortName(resource.name), resource])));
   }
   return collections.get(collection);

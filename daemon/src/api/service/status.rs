@@ -34,6 +34,7 @@ pub(crate) fn condition(
         remedy: condition.remedy.as_deref().unwrap_or(condition.reason.remedy()).to_owned(),
         duration: Some(duration(since.age(now, condition))),
         cause,
+        host: None,
     }
 }
 
