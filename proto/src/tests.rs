@@ -100,6 +100,7 @@ fn descriptor_set_includes_imported_files_and_every_service() {
         "Peer",
         "Admission",
         "Relay",
+        "StreamRelay",
     ];
     assert_eq!(services, all);
 }

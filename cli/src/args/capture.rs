@@ -28,6 +28,9 @@ pub(crate) struct Capture {
     /// The same as FILTER
     #[arg(short, long, conflicts_with = "expression")]
     pub(crate) filter: Option<String>,
+    /// Capture on this member; without it, on the host that has the ports of --port, or on this one
+    #[arg(long, value_name = "NAME", value_parser = super::hosts::member)]
+    pub(crate) host: Option<String>,
     /// Only these ports; `@gw-b` is a tunnel, `%up0` an underlay link
     #[arg(long, value_delimiter = ',')]
     pub(crate) port: Vec<String>,

@@ -7,7 +7,7 @@ use super::{Hosts, drop_reason};
 /// Arguments of `ports`.
 #[derive(Debug, Args)]
 pub(crate) struct Ports {
-    /// Only this port
+    /// Only this port, on whichever host has it
     pub(crate) port: Option<String>,
     /// Show the counters of each VID of the trunks
     #[arg(long)]

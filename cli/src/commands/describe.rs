@@ -10,7 +10,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::findings::condition_text;
-use super::{get, ready};
+use super::{get, port_host, ready};
 use crate::args::Describe;
 use crate::client::Client;
 use crate::exit::Exit;
@@ -45,9 +45,12 @@ const REFERENCES: [(Kind, &[(&str, Kind)]); 8] = [
 #[serde(rename_all = "camelCase")]
 struct Description {
     resource: Resource,
-    /// Live state, if the object is a port bound to this host.
+    /// Live state, if the object is a port whose host answers.
     #[serde(skip_serializing_if = "Option::is_none")]
     port: Option<Port>,
+    /// The host that `port` is from, unless it is this one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    port_host: Option<String>,
     /// Resource names of the objects that refer to this one.
     referrers: Vec<String>,
 }
@@ -67,27 +70,44 @@ pub(super) async fn run<W: Write>(
     };
     let resource = get::fetch(client, kind, &name).await?;
     let referrers = referrers(client, kind, &name).await?;
-    let port = port(client, kind, &resource.name).await?;
-    let description = Description { resource, port, referrers };
+    let (port, port_host) = match kind {
+        Kind::Trunk | Kind::AccessPort => port(client, &resource).await?,
+        _ => (None, None),
+    };
+    let description = Description { resource, port, port_host, referrers };
     let text = text(&description, out.colour)?;
     let names = vec![description.resource.name.clone()];
     out.report(&Report { value: &description, names, text })?;
     Ok(Exit::Ok)
 }
 
-async fn port(client: &Client, kind: Kind, name: &str) -> Result<Option<Port>, Failure> {
-    if !matches!(kind, Kind::Trunk | Kind::AccessPort) {
-        return Ok(None);
+/// Reads a port from this host, or else from the first of its hosts that answers, which is returned too.
+async fn port(
+    client: &Client,
+    resource: &Resource,
+) -> Result<(Option<Port>, Option<String>), Failure> {
+    match read_port(client, &resource.name).await {
+        Err(failure) if port_host::is_elsewhere(&failure) => {}
+        answer => return Ok((answer?, None)),
     }
+    let hosts = port_host::hosts(client, resource).await;
+    if hosts.len() == 1 && resource.status.as_ref().is_some_and(get::has_silent_host) {
+        return Ok((None, None));
+    }
+    for host in hosts {
+        // The object is still worth showing if its host is no member, or runs release 0.1.0.
+        if let Ok(Some(port)) = read_port(&client.for_host(&host)?, &resource.name).await {
+            return Ok((Some(port), Some(host)));
+        }
+    }
+    Ok((None, None))
+}
+
+async fn read_port(client: &Client, name: &str) -> Result<Option<Port>, Failure> {
     let mut state = client.state();
     let request = ListPortsRequest { port: name.to_owned(), ..Default::default() };
-    let answer = client.call("read the port", state.list_ports(request)).await;
-    match answer {
-        Ok(answer) => Ok(answer.ports.into_iter().find(|port| port.name == name)),
-        // The port is unbound, or bound to another host.
-        Err(failure) if failure.exit() == Exit::NotFound => Ok(None),
-        Err(failure) => Err(failure),
-    }
+    let answer = client.call("read the port", state.list_ports(request)).await?;
+    Ok(answer.ports.into_iter().find(|port| port.name == name))
 }
 
 async fn referrers(client: &Client, kind: Kind, name: &str) -> Result<Vec<String>, Failure> {
@@ -151,7 +171,9 @@ fn text(description: &Description, colour: Colour) -> Result<String, Failure> {
         }
     }
     if let Some(port) = &description.port {
-        lines.push(("State".to_owned(), enum_word(port.state().as_str_name(), "STATE_")));
+        let host = description.port_host.as_ref().map(|host| format!(" on {host}"));
+        let state = enum_word(port.state().as_str_name(), "STATE_") + &host.unwrap_or_default();
+        lines.push(("State".to_owned(), state));
         let counters = port.counters.unwrap_or_default();
         let frames = |count| format!("{} frames", grouped(count));
         lines.push(("Received".to_owned(), frames(counters.rx_packets)));

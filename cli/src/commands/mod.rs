@@ -32,6 +32,7 @@ mod lags;
 mod lldp;
 mod notes;
 mod offline;
+mod port_host;
 mod ports;
 mod ready;
 mod redundancy;

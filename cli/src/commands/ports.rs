@@ -9,8 +9,8 @@ use proto::v1::{
     ListNeighborsResponse, ListPortsRequest, ListPortsResponse, Neighbor, Port,
 };
 
-use super::clear;
 use super::hosts::{self, Body, View};
+use super::{clear, port_host};
 use crate::args::{Hosts, Ports};
 use crate::client::Client;
 use crate::exit::Exit;
@@ -31,9 +31,28 @@ pub(super) async fn run<W: Write>(
         hosts::show(client, &given.hosts, out, async |host| read_neighbors(host, format).await)
             .await
     } else {
-        hosts::show(client, &given.hosts, out, async |host| read_ports(host, &given, format).await)
+        hosts::show(client, &given.hosts, out, async |host| find_ports(host, &given, format).await)
             .await
     }
+}
+
+/// Reads the ports. Unless the command names hosts, a port that this host lacks is read from its own.
+async fn find_ports(
+    client: &Client,
+    given: &Ports,
+    format: Format,
+) -> Result<View<ListPortsResponse>, Failure> {
+    let failure = match read_ports(client, given, format).await {
+        Err(failure) if given.hosts.host.is_none() && !given.hosts.all_hosts => failure,
+        answer => return answer,
+    };
+    let host = port_host::redirect(client, given.port.as_slice(), failure).await?;
+    let view = read_ports(&client.for_host(&host)?, given, format).await?;
+    let body = match view.body {
+        Body::Table(table) => Body::Table(table.noting(vec![format!("on {host}")])),
+        text @ Body::Text(_) => text,
+    };
+    Ok(View { body, ..view })
 }
 
 async fn read_interfaces(

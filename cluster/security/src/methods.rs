@@ -176,7 +176,7 @@ macro_rules! method_table {
             };
 
             // `Capture` needs the admin role because captured frames contain their senders' data.
-            "/sluice.v1.GatewayCapture/Capture" => Admin, Local, audit: {
+            "/sluice.v1.GatewayCapture/Capture" => Admin, Streamed, audit: {
                 v1::CaptureRequest, |it| it.ports.iter().filter_map(|name| named("ports", name))
                     .chain(it.interfaces.iter().filter_map(|name| named("interfaces", name)))
                     .chain(named("bridges", &it.bridge));
@@ -257,6 +257,8 @@ pub enum Relaying {
     Local,
     /// The method can be relayed. It must be unary and read-only, and report on the host that it runs on.
     Relayed,
+    /// The method can be relayed, and answers with a stream. It must change nothing, and send its first message at once.
+    Streamed,
 }
 
 /// The columns of a row that are looked up at run time.
@@ -283,7 +285,12 @@ pub(crate) fn find(path: &str) -> Option<&'static Method> {
     METHODS.iter().find(|method| method.path == path)
 }
 
-/// Whether the method with this gRPC path can be addressed to another member.
+/// Whether the method with this gRPC path is a stream that can be addressed to another member.
+pub fn is_streamed(path: &str) -> bool {
+    find(path).is_some_and(|method| method.relaying == Relaying::Streamed)
+}
+
+/// Whether the method with this gRPC path is a unary one that can be addressed to another member.
 pub fn is_relayed(path: &str) -> bool {
     find(path).is_some_and(|method| method.relaying == Relaying::Relayed)
 }
@@ -339,6 +346,18 @@ pub(crate) mod tests {
 
             assert!(!rpc.client_streaming() && !rpc.server_streaming(), "{}", method.path);
             assert_eq!(method.role, ApiRole::Viewer, "{}", method.path);
+        }
+    }
+
+    #[test]
+    fn streamed_methods_take_one_request_and_answer_with_a_stream() {
+        let descriptors = described(proto::DESCRIPTORS);
+        let streamed: Vec<_> = METHODS.iter().filter(|method| is_streamed(method.path)).collect();
+
+        assert!(!streamed.is_empty());
+        for method in streamed {
+            let rpc = &descriptors[method.path];
+            assert!(!rpc.client_streaming() && rpc.server_streaming(), "{}", method.path);
         }
     }
 

@@ -15,7 +15,7 @@ use proto::v1::rotate_ca_request::Step;
 use tokio::sync::watch;
 use tonic::Status;
 
-use crate::host::{Answerer, Call, ClockSkew, Cluster, Options, ReceivedReport, Report};
+use crate::host::{Answerer, Call, ClockSkew, Cluster, Options, ReceivedReport, Replies, Report};
 
 /// A cluster member as the services see it. Implemented by [`Cluster`], whose methods it mirrors, and by a test double.
 #[tonic::async_trait]
@@ -53,6 +53,8 @@ pub trait Backend: std::fmt::Debug + Send + Sync + 'static {
     fn announced(&self, owner: NodeId) -> u64;
     /// Relays an API call to another member and returns its response.
     async fn relay(&self, to: &Member, call: Call) -> Result<Bytes, Status>;
+    /// Relays an API call for a stream to another member, and passes its messages to `replies` until it ends.
+    async fn relay_stream(&self, to: &Member, call: Call, replies: &Replies) -> Result<(), Status>;
     /// Registers `answerer` as the handler of calls that other members relay.
     fn answer_relayed(&self, answerer: Weak<dyn Answerer>);
     /// Implements `GatewayCluster.InitCluster`.
@@ -137,6 +139,9 @@ impl Backend for Cluster {
     }
     async fn relay(&self, to: &Member, call: Call) -> Result<Bytes, Status> {
         Cluster::relay(self, to, call).await
+    }
+    async fn relay_stream(&self, to: &Member, call: Call, replies: &Replies) -> Result<(), Status> {
+        Cluster::relay_stream(self, to, call, replies).await
     }
     fn answer_relayed(&self, answerer: Weak<dyn Answerer>) {
         Cluster::answer_relayed(self, answerer);

@@ -5,11 +5,12 @@
 //! ```
 //!
 //! The member that receives the request authenticates the client and passes on its name and role. Both members check
-//! the method and the role. Messages stay encoded in transit, so relaying a new method needs only `Relayed` in its
-//! row of the [`methods`] table.
+//! the method and the role. Messages stay encoded in transit, so relaying a new method needs only `Relayed`, or
+//! `Streamed`, in its row of the [`methods`] table.
 
 mod local;
 mod opaque;
+mod stream;
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -28,7 +29,7 @@ use prost::bytes::Bytes;
 use proto::failure::Failure;
 use proto::limits::{HOST_HEADER, RELAY_TIME, RELAYED_REQUEST_BYTES};
 use proto::v1::ErrorReason;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout_at};
 use tonic::server::Grpc;
 use tonic::service::Routes;
@@ -44,6 +45,9 @@ const MAX_RELAYED_CALLS: usize = 32;
 
 /// Maximum number of concurrent calls relayed to one member, so that requests to a dead member cannot use up all slots.
 const MAX_RELAYED_CALLS_PER_MEMBER: usize = 4;
+
+/// Maximum number of streams that this host relays from other members at once.
+const MAX_RELAYED_STREAMS: usize = 16;
 
 /// The caller, target host and method of a read.
 #[derive(Clone, Copy, Debug)]
@@ -63,17 +67,24 @@ pub struct Relay {
     slots: Arc<Semaphore>,
     /// One semaphore per member, kept while a call holds a permit or waits for one.
     member_slots: Arc<Mutex<HashMap<NodeId, Weak<Semaphore>>>>,
+    streams: Arc<Semaphore>,
+    stopping: watch::Receiver<bool>,
 }
 
 impl Relay {
     /// Creates a relay that serves other members' calls from `routes` while any handle lives. Must be called within the
-    /// API's runtime.
-    pub(super) fn new(backend: Arc<dyn Backend>, routes: Routes) -> Self {
+    /// API's runtime. The streams that it relays end when `stopping` becomes true.
+    pub(super) fn new(
+        backend: Arc<dyn Backend>,
+        routes: Routes,
+        stopping: watch::Receiver<bool>,
+    ) -> Self {
         let local = Arc::new(Local::new(routes, backend.options()));
         let answerer = Arc::downgrade(&local);
         backend.answer_relayed(answerer);
         let slots = Arc::new(Semaphore::new(MAX_RELAYED_CALLS));
-        Self { backend, local, slots, member_slots: Arc::default() }
+        let streams = Arc::new(Semaphore::new(MAX_RELAYED_STREAMS));
+        Self { backend, local, slots, member_slots: Arc::default(), streams, stopping }
     }
 
     /// Calls the method on the target host and returns its response.
@@ -181,6 +192,8 @@ pub(super) async fn route_by_host(
     let host = String::from_utf8_lossy(named.as_bytes()).into_owned();
     let mut response = if relay.is_here(&host) {
         next.run(request).await
+    } else if methods::is_streamed(request.uri().path()) {
+        relay.serve_stream(host, request).await
     } else {
         relay.serve(host, request).await
     };
@@ -222,7 +235,8 @@ mod tests {
         let backend = FakeMember::new();
         let others = [member(2, "dead", MemberRole::Witness), member(3, "gw-b", MemberRole::Host)];
         backend.replace(|state| state.members = Members::new(others, []));
-        let relay = Relay::new(Arc::new(backend), Routes::default());
+        let stopping = watch::Sender::new(false);
+        let relay = Relay::new(Arc::new(backend), Routes::default(), stopping.subscribe());
         let (caller, request) = (Caller::local("root"), v1::GetStatusRequest {});
         let method = "/sluice.v1.GatewayState/GetStatus";
         let ask =
@@ -234,5 +248,29 @@ mod tests {
 
         assert_eq!(failure(refused).reason, ErrorReason::MemberUnreachable);
         assert_eq!(ask("gw-b").await.unwrap(), v1::Status::default());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn relayed_streams_are_limited_and_end_with_their_client_or_the_api() {
+        let backend = FakeMember::new();
+        backend.replace(|state| {
+            state.members = Members::new([member(2, "gw-b", MemberRole::Host)], [])
+        });
+        let stopping = watch::Sender::new(false);
+        let relay = Relay::new(Arc::new(backend), Routes::default(), stopping.subscribe());
+        let open = || {
+            let method = "/sluice.v1.GatewayCapture/Capture".to_owned();
+            relay
+                .open("gw-b", Call { caller: Caller::local("root"), method, request: Bytes::new() })
+        };
+        let mut streams: Vec<_> = (0..MAX_RELAYED_STREAMS).map(|_| open().unwrap()).collect();
+        assert_eq!(open().unwrap_err().reason, ErrorReason::Overloaded);
+
+        streams.pop();
+        tokio::time::sleep(RELAY_TIME).await;
+        let mut last = open().unwrap();
+        stopping.send_replace(true);
+
+        assert_eq!(failure(last.recv().await.unwrap().unwrap_err()).reason, ErrorReason::Stopping);
     }
 }

@@ -179,7 +179,7 @@ impl Api {
             reflection().build_v1().map_err(invalid)?,
             reflection().build_v1alpha().map_err(invalid)?,
         );
-        let relay = Relay::new(backend, services.clone());
+        let relay = Relay::new(backend, services.clone(), stopping.subscribe());
         let rest = rest::router(config.clone(), cluster, relay.clone());
         let routes = router(services, rest, &relay, &authenticator);
         let stopping = Arc::new(stopping);

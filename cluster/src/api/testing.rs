@@ -27,7 +27,7 @@ use tonic::service::Routes;
 use tonic::transport::{Channel, Endpoint};
 
 use super::{Api, ApiServer, Backend, Listener, LocalHost};
-use crate::host::{Answerer, Call, Options, ReceivedReport, Report};
+use crate::host::{Answerer, Call, Options, ReceivedReport, Replies, Report};
 
 /// A member that applies commands directly, without Raft.
 #[derive(Debug)]
@@ -211,6 +211,10 @@ impl Backend for FakeMember {
         }
         let answer = self.answers.lock().get(&to.name).cloned();
         Ok(answer.transpose()?.unwrap_or_default().into())
+    }
+    /// No stream ever sends or ends.
+    async fn relay_stream(&self, _: &Member, _: Call, _: &Replies) -> Result<(), tonic::Status> {
+        std::future::pending().await
     }
     fn answer_relayed(&self, _: std::sync::Weak<dyn Answerer>) {}
     async fn init(&self) -> Result<v1::InitClusterResponse, Failure> {

@@ -60,11 +60,12 @@ pub use self::keys::HeartbeatKey;
 use self::membership::{admin, join};
 pub use self::report::{ReceivedReport, Report, SILENCE, trunks_down};
 use self::request::SupervisorRequest;
+pub(crate) use self::runtime::relay::max_relayed_role;
 use self::runtime::supervisor;
 use self::state::Shared;
 pub use self::storage_fault::{FaultKind, StorageFault};
 use crate::leases::Leases;
-pub use crate::transport::relay::{Answerer, Call};
+pub use crate::transport::relay::{Answerer, Call, Replies};
 
 /// The settings with which a host starts its cluster member.
 #[derive(Clone)]

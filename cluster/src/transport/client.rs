@@ -17,6 +17,7 @@ use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use proto::cluster::peer_client::PeerClient;
 use proto::cluster::relay_client::RelayClient;
+use proto::cluster::stream_relay_client::StreamRelayClient;
 use proto::cluster::{
     PeerRequest, PeerResponse, RelayRequest, RelayResponse, VersionRequest, peer_request,
 };
@@ -108,16 +109,20 @@ impl GrpcTransport {
         if let Some((channel, _)) = channels.get(to).filter(|(_, made)| *made == generation) {
             return Ok(channel.clone());
         }
-        let unreachable = |why| CallError::Unreachable { callee: to.clone(), why };
-        let callee = MemberIdentity { cluster: self.me.cluster, node: to.node };
-        let config = tls::peer_client(&self.material, callee)
-            .map_err(|error| unreachable(error.to_string()))?;
-        let channel = channel(&to.address, config).map_err(unreachable)?;
+        let channel = self.new_channel(to)?;
         if channels.len() >= CHANNEL_LIMIT {
             channels.clear();
         }
         channels.insert(to.clone(), (channel.clone(), generation));
         Ok(channel)
+    }
+
+    fn new_channel(&self, to: &Callee) -> Result<Channel, CallError> {
+        let unreachable = |why| CallError::Unreachable { callee: to.clone(), why };
+        let callee = MemberIdentity { cluster: self.me.cluster, node: to.node };
+        let config = tls::peer_client(&self.material, callee)
+            .map_err(|error| unreachable(error.to_string()))?;
+        channel(&to.address, config).map_err(unreachable)
     }
 
     /// Returns `to` with an address that works.
@@ -187,6 +192,19 @@ impl GrpcTransport {
             // Drop the channel, so that the next attempt does not wait on a dead connection.
             self.channels.lock().remove(to);
         })
+    }
+
+    /// Relays a client's call for a stream, without a timeout. The stream gets its own connection: on a shared one, a
+    /// client that stops reading would use up the flow-control window of the other calls.
+    pub(crate) async fn relay_stream(
+        &self,
+        to: &Callee,
+        request: RelayRequest,
+    ) -> Result<tonic::Streaming<RelayResponse>, tonic::Status> {
+        let unavailable = |error: CallError| tonic::Status::unavailable(error.to_string());
+        let to = &self.route(to).await.map_err(unavailable)?;
+        let mut client = StreamRelayClient::new(self.new_channel(to).map_err(unavailable)?);
+        client.open(request).await.map(tonic::Response::into_inner)
     }
 }
 

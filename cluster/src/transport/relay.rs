@@ -7,6 +7,7 @@ use prost::bytes::Bytes;
 use proto::cluster::{RelayRequest, RelayResponse};
 use proto::limits::RELAYED_REQUEST_BYTES;
 use proto::replicated::api_role_number;
+use tokio::sync::mpsc;
 use tonic::{Code, Status};
 
 /// Bytes allowed in a relay message in addition to the relayed payload, for the caller and method names or for an
@@ -16,7 +17,10 @@ pub(crate) const ENVELOPE_BYTES: usize = 16 << 10;
 /// The largest [`RelayRequest`].
 pub(crate) const REQUEST_BYTES: usize = RELAYED_REQUEST_BYTES + ENVELOPE_BYTES;
 
-/// A call of a unary method of the API.
+/// Takes the encoded messages of a relayed stream, and the error that ends it.
+pub type Replies = mpsc::Sender<Result<Bytes, Status>>;
+
+/// A call of a method of the API that takes one request.
 #[derive(Clone, Debug)]
 pub struct Call {
     pub caller: Caller,
@@ -31,6 +35,9 @@ pub struct Call {
 pub trait Answerer: fmt::Debug + Send + Sync + 'static {
     /// Returns the encoded response. Awaited on the cluster's threads, so the work must run elsewhere.
     async fn answer(&self, call: Call) -> Result<Bytes, Status>;
+
+    /// Starts a method that answers with a stream. It runs until it ends or `replies` is closed.
+    fn stream(&self, call: Call, replies: Replies);
 }
 
 impl From<Call> for RelayRequest {

@@ -16,6 +16,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tonic::Streaming;
 
 use self::sink::Sink;
+use super::port_host;
 use crate::args::Capture;
 use crate::client::Client;
 use crate::exit::Exit;
@@ -87,7 +88,7 @@ pub(super) async fn run<W: Write>(
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
     sink::refuse_terminal(given)?;
-    let mut messages = client.call(TASK, client.capture().capture(request(given))).await?;
+    let mut messages = start(client, given).await?;
     let first = next(client, &mut messages, client.timeout()).await?;
     // Open the file only after the first response, so that a rejected request does not truncate it.
     let mut sink = Sink::open(given, &first.host, out)?;
@@ -113,6 +114,19 @@ pub(super) async fn run<W: Write>(
     closed?;
     report(given, &totals, end, out)?;
     Ok(Exit::Ok)
+}
+
+/// Starts the capture on the host that `--host` names, or else on the one that has the ports.
+async fn start(client: &Client, given: &Capture) -> Result<Streaming<CaptureResponse>, Failure> {
+    let host = match &given.host {
+        Some(host) => host.clone(),
+        None => match client.call(TASK, client.capture().capture(request(given))).await {
+            Ok(messages) => return Ok(messages),
+            Err(failure) => port_host::redirect(client, &given.port, failure).await?,
+        },
+    };
+    let client = client.for_host(&host)?;
+    client.call(TASK, client.capture().capture(request(given))).await
 }
 
 fn request(given: &Capture) -> CaptureRequest {

@@ -67,6 +67,8 @@ const PRIVATE: &[[&str; 3]] = &[
         "cluster/src/api/relay/local.rs",
         "MAX_SERVED_CALLS",
     ],
+    ["captures of other hosts", "cluster/src/api/relay.rs", "MAX_RELAYED_STREAMS"],
+    ["rate of a capture", "cluster/src/api/relay/local.rs", "STREAM_RATE"],
     ["TLS handshakes", "cluster/security/src/accept.rs", "HANDSHAKES"],
     ["TLS handshakes", "cluster/security/src/accept.rs", "HANDSHAKE_LIMIT"],
     ["changes waiting", "daemon/src/control/handle.rs", "QUEUE_LEN"],

@@ -10,6 +10,7 @@ use cluster_security::tls;
 use nix::sys::socket::{setsockopt, sockopt};
 use proto::cluster::admission_server::AdmissionServer;
 use proto::cluster::relay_server::RelayServer;
+use proto::cluster::stream_relay_server::StreamRelayServer;
 use tokio::net::{TcpListener, TcpSocket};
 use tonic::service::Routes;
 use tonic::service::interceptor::InterceptedService;
@@ -102,8 +103,11 @@ fn serve(
     let relayed = RelayServer::new(RelayService(Arc::clone(shared)))
         .max_decoding_message_size(relay::REQUEST_BYTES);
     let relayed = InterceptedService::new(relayed, MemberInterceptor::new(me.cluster));
-    // The requests of the other two services are too short to take much memory.
+    let streamed = StreamRelayServer::new(RelayService(Arc::clone(shared)))
+        .max_decoding_message_size(relay::REQUEST_BYTES);
+    let streamed = InterceptedService::new(streamed, MemberInterceptor::new(me.cluster));
+    // The requests of the other services are too short to take much memory.
     let peers = intake::for_members(Routes::new(peers), MESSAGE_BYTES);
-    let routes = peers.add_service(admission).add_service(relayed);
+    let routes = peers.add_service(admission).add_service(relayed).add_service(streamed);
     Ok(server::serve(listener, config, refusals, routes))
 }

@@ -4,6 +4,6 @@ mod diskless;
 mod gossip;
 mod listener;
 mod peer_handler;
-mod relay;
+pub(super) mod relay;
 pub(super) mod supervisor;
 mod switchable;

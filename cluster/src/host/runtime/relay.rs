@@ -12,18 +12,24 @@ use cluster_security::Caller;
 use cluster_security::accept::Origin;
 use prost::bytes::Bytes;
 use proto::cluster::relay_server::Relay;
+use proto::cluster::stream_relay_server::StreamRelay;
 use proto::cluster::{RelayRequest, RelayResponse};
 use proto::failure::Failure;
 use proto::limits::RELAY_TIME;
 use proto::replicated::api_role;
 use proto::v1::ErrorReason;
+use tokio::sync::mpsc;
+use tokio::time::error::Elapsed;
+use tokio_stream::StreamExt as _;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::codegen::BoxStream;
 use tonic::{Code, Request, Response, Status};
 
 use crate::host::Cluster;
 use crate::host::failures::not_initialised;
 use crate::host::state::Shared;
 use crate::transport::client::reason;
-use crate::transport::relay::{Answerer, Call, packed, unpacked};
+use crate::transport::relay::{Answerer, Call, Replies, packed, unpacked};
 
 impl Cluster {
     /// Relays a call to the member `to`. Needs neither a leader nor a store. The connection belongs to the caller's
@@ -34,15 +40,37 @@ impl Cluster {
     pub async fn relay(&self, to: &Member, call: Call) -> Result<Bytes, Status> {
         let trust = self.shared.trust().ok_or_else(not_initialised)?;
         let callee = Callee { node: to.id, address: to.address.clone(), lane: Lane::Bulk };
-        match tokio::time::timeout(RELAY_TIME, trust.relays().relay(&callee, call.into())).await {
-            Ok(Ok(answer)) => unpacked(answer),
-            Ok(Err(status)) if status.code() == Code::Unimplemented => Err(too_old(to).into()),
-            Ok(Err(status)) => Err(unreachable(to, &reason(&status)).into()),
-            Err(_) => {
-                let why = format!("timed out after {} s", RELAY_TIME.as_secs());
-                Err(unreachable(to, &why).into())
+        let answer = tokio::time::timeout(RELAY_TIME, trust.relays().relay(&callee, call.into()));
+        unpacked(delivered(to, answer.await, "release 0.1.0, which answers only its own clients")?)
+    }
+
+    /// Relays a call for a stream to the member `to`, and passes its messages to `replies` until either side ends.
+    ///
+    /// # Errors
+    /// As for [`Self::relay`].
+    pub async fn relay_stream(
+        &self,
+        to: &Member,
+        call: Call,
+        replies: &Replies,
+    ) -> Result<(), Status> {
+        const TOO_OLD: &str = "a release before 0.3.0, which streams only to its own clients";
+        let trust = self.shared.trust().ok_or_else(not_initialised)?;
+        let callee = Callee { node: to.id, address: to.address.clone(), lane: Lane::Bulk };
+        let opened = tokio::time::timeout(RELAY_TIME, async {
+            let mut stream = trust.relays().relay_stream(&callee, call.into()).await?;
+            let first = stream.message().await?;
+            Ok::<_, Status>((stream, first))
+        });
+        let (mut stream, mut next) = delivered(to, opened.await, TOO_OLD)?;
+        while let Some(answer) = next {
+            let message = unpacked(answer)?;
+            if replies.send(Ok(message)).await.is_err() {
+                break;
             }
+            next = stream.message().await.map_err(|status| unreachable(to, &reason(&status)))?;
         }
+        Ok(())
     }
 
     /// Registers `answerer` as the handler of relayed calls, for as long as it lives.
@@ -57,17 +85,27 @@ fn unreachable(member: &Member, why: &str) -> Failure {
     Failure::new(ErrorReason::MemberUnreachable, message).with("member", name)
 }
 
-fn too_old(member: &Member) -> Failure {
-    let name = &member.name;
-    let message = format!(
-        "{name} runs release 0.1.0, which answers only its own clients: ask it directly, or upgrade it"
-    );
-    Failure::new(ErrorReason::UpgradeRequired, message).with("member", name)
+/// Explains why a call did not reach the API of `member`. `too_old` describes the releases that lack the service.
+fn delivered<T>(
+    member: &Member,
+    outcome: Result<Result<T, Status>, Elapsed>,
+    too_old: &str,
+) -> Result<T, Failure> {
+    match outcome {
+        Ok(Ok(answer)) => Ok(answer),
+        Ok(Err(status)) if status.code() == Code::Unimplemented => {
+            let name = &member.name;
+            let message = format!("{name} runs {too_old}: ask it directly, or upgrade it");
+            Err(Failure::new(ErrorReason::UpgradeRequired, message).with("member", name))
+        }
+        Ok(Err(status)) => Err(unreachable(member, &reason(&status))),
+        Err(_) => Err(unreachable(member, &format!("timed out after {} s", RELAY_TIME.as_secs()))),
+    }
 }
 
 /// Returns the highest API role that a member may claim for a relayed call, which matches the member's own privileges.
 /// `role` is `None` for a member that this one does not know yet.
-const fn max_relayed_role(role: Option<MemberRole>) -> ApiRole {
+pub(crate) const fn max_relayed_role(role: Option<MemberRole>) -> ApiRole {
     match role {
         Some(MemberRole::Gateway | MemberRole::Witness) => ApiRole::Admin,
         Some(MemberRole::Host) => ApiRole::Provisioner,
@@ -75,8 +113,8 @@ const fn max_relayed_role(role: Option<MemberRole>) -> ApiRole {
     }
 }
 
-/// The `Relay` gRPC service.
-#[derive(Debug)]
+/// The `Relay` and `StreamRelay` gRPC services.
+#[derive(Clone, Debug)]
 pub(super) struct RelayService(pub(super) Arc<Shared>);
 
 impl RelayService {
@@ -98,6 +136,11 @@ impl RelayService {
         let name = format!("{} via {via}", request.caller);
         Ok(Caller { remote: Some(*remote), ..Caller::new(name, role) })
     }
+
+    fn answerer(&self) -> Result<Arc<dyn Answerer>, Status> {
+        let answerer = self.0.answerer.lock().as_ref().and_then(Weak::upgrade);
+        answerer.ok_or_else(|| Status::unavailable("it is starting or stopping"))
+    }
 }
 
 #[tonic::async_trait]
@@ -107,9 +150,32 @@ impl Relay for RelayService {
         request: Request<RelayRequest>,
     ) -> Result<Response<RelayResponse>, Status> {
         let caller = self.caller(request.extensions().get(), request.get_ref())?;
-        let answerer = self.0.answerer.lock().as_ref().and_then(Weak::upgrade);
-        let answerer = answerer.ok_or_else(|| Status::unavailable("it is starting or stopping"))?;
+        let answerer = self.answerer()?;
         let RelayRequest { method, request, .. } = request.into_inner();
         Ok(Response::new(packed(answerer.answer(Call { caller, method, request }).await)))
+    }
+}
+
+#[tonic::async_trait]
+impl StreamRelay for RelayService {
+    type OpenStream = BoxStream<RelayResponse>;
+
+    async fn open(
+        &self,
+        request: Request<RelayRequest>,
+    ) -> Result<Response<Self::OpenStream>, Status> {
+        let origin = request.extensions().get::<Origin>().cloned();
+        let (service, request) = (self.clone(), request.into_inner());
+        let caller = self.caller(origin.as_ref(), &request)?;
+        let call =
+            Call { caller, method: request.method.clone(), request: request.request.clone() };
+        let (replies, receiver) = mpsc::channel(1);
+        self.answerer()?.stream(call, replies);
+        let responses = ReceiverStream::new(receiver).map(move |reply| {
+            // A stream can last a day, and a member that is removed meanwhile must get no more of it.
+            service.caller(origin.as_ref(), &request)?;
+            Ok::<_, Status>(packed(reply))
+        });
+        Ok(Response::new(Box::pin(responses)))
     }
 }
