@@ -40,9 +40,9 @@ pub(super) fn fold(conditions: &mut [Condition], facts: Facts<'_>) {
     let mut finder = CauseFinder { facts, host, present, direct: HashMap::new() };
     finder.underlay_links();
     finder.silent_underlay();
+    finder.heartbeat_paths();
     finder.majority();
     finder.tunnels();
-    finder.heartbeat_paths();
     finder.lags();
     finder.ports();
     finder.vlans();
@@ -228,15 +228,21 @@ impl<'a> CauseFinder<'a> {
         }
     }
 
+    /// A member whose heartbeats still arrive over the underlay is running. If it is silent, the cause of that and of a
+    /// lost majority is the network between the cluster addresses.
     fn heartbeat_paths(&mut self) {
         for (member, paths) in &self.facts.cluster.lost_paths {
-            let cause = if paths.contains(&Path::Underlay) {
+            let object = format!("members/{member}");
+            if paths.contains(&Path::Underlay) {
                 let mut peers = self.facts.site.tables.underlay.peers.iter();
-                peers.find(|peer| peer.name == *member).and_then(|peer| self.tunnel(peer))
-            } else {
-                self.silent(member)
-            };
-            self.explain(Reason::HeartbeatPathLost, &format!("members/{member}"), cause);
+                let peer = peers.find(|peer| peer.name == *member);
+                let cause = peer.and_then(|peer| self.tunnel(peer));
+                self.explain(Reason::HeartbeatPathLost, &object, cause);
+            } else if self.silent(member).is_some() {
+                let lost = self.find(Reason::HeartbeatPathLost, &object);
+                self.explain(Reason::MemberSilent, &object, lost.clone());
+                self.explain(Reason::NoLeader, HOST, lost);
+            }
         }
     }
 

@@ -189,6 +189,21 @@ fn conditions_of_a_lost_majority_fold_into_one_finding() {
 }
 
 #[test]
+fn lost_cluster_network_is_the_cause_of_silent_members_and_no_leader() {
+    let (lost, leaderless) = ("HEARTBEAT_PATH_LOST members/gw-b", "NO_LEADER host");
+    let (gateway, witness) = ("MEMBER_SILENT members/gw-b", "MEMBER_SILENT members/w-1");
+    let mut case = Case::new().silent(&["gw-b", "w-1"]);
+    for address in ["192.0.2.2:7400", "[2001:db8::2]:7400"] {
+        case.cluster.lost_paths = vec![(n("gw-b"), vec![Path::Cluster(address.parse().unwrap())])];
+
+        case.check(&[&[lost, leaderless, gateway, witness]]);
+        case.check(&[&[lost, gateway], &[witness]]);
+        // gw-b reports on its second cluster address, so the lost one explains nothing.
+        case.check(&[&[lost], &[leaderless, witness]]);
+    }
+}
+
+#[test]
 fn underlay_is_cause_of_no_leader_only_if_kernel_uses_it_and_all_links_fail() {
     let (up0, up1) = ("LINK_DOWN %up0", "LINK_DOWN %up1:40");
     let (leaderless, silent) = ("NO_LEADER host", "MEMBER_SILENT members/gw-b");
