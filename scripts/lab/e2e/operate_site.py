@@ -15,6 +15,7 @@ from ..management import API
 from ..netns import wait_until
 from ..parts import Part
 from ..report import Report
+from . import object_state
 from .pair import COMPUTE, GATEWAYS, WITNESS, Pair
 
 PART = Part(command="soak operate", in_ci=False)
@@ -162,6 +163,7 @@ def _trunk_cables(site: Site) -> None:
     site.report.title("Both trunk cables are pulled")
     plugs = [site.pair.unplug(name) for name in GATEWAYS]
     site.check_one_finding(_FIRST, f"LINK_DOWN trunks/t-{_FIRST}", "VLANS_WAITING")
+    object_state.expect(site.pair, f"trunks/t-{_SECOND}", "LINK_DOWN")
     site.show(WITNESS, "cluster", "status")
     for plug in plugs:
         plug()

@@ -11,7 +11,7 @@ from ..capture import Port
 from ..netns import PATIENCE, held_up, wait_until
 from ..netns import run as execute
 from ..timers import LEASE_SECONDS
-from . import link_readiness
+from . import link_readiness, object_state
 from .pair import COMPUTE, GATEWAYS, VID, VNI, WITNESS, Pair
 
 _SERVER, _VM = 210, 211
@@ -43,6 +43,7 @@ def _management_lost(report, pair):
     wait_until(pair.is_redundant, 30, 0.1)
     name = pair.holder()
     link_readiness.expect(pair, "all members say that the link is ready", _LINK, ("", name, VNI))
+    object_state.reach(pair, name, next(other for other in GATEWAYS if other != name))
     pair.management.cut(name)
     pair.gateways[COMPUTE].wait_reason("MEMBER_SILENT")
     time.sleep(_HOLD_SECONDS)
@@ -69,6 +70,9 @@ def _stalled_worker(report, pair):
         report.check("and names the VLAN",
                      done.returncode == _PROBLEMS and f"no gateway forwards VLAN {VID}" in done.stdout, done)
         link_readiness.expect(pair, "the link is not ready", _LINK, ("TRUNK_DOWN", "", None), ("NO_FORWARDER", "", None))
+        object_state.expect(pair, f"hosts/{GATEWAYS[1]}", "WORKER_STALLED")
+        report.check("`get vlans` says that the VLAN has no forwarder",
+                     wait_until(lambda: "no-forwarder" in _on_witness(pair, "get", "vlans").stdout, 30, 0.2))
     report.check("the alarm ends with the stall", pair.gateways[COMPUTE].wait_reason("VLANS_DOWN", there=False)
                  and wait_until(lambda: health() == "HEALTH_OK", 30, 0.2), health())
     pair.settle()
@@ -99,6 +103,8 @@ def _silent_end_hosts(report, pair):
     report.check("a server and a VM behind an external VTEP talk while the backup is down",
                  wait_until(have_spoken, 30, 0.2))
     link_readiness.expect(pair, "the link is ready without its backup", _LINK, ("", old.name, VNI), without=[new.name])
+    for name in (f"hosts/{new.name}", f"trunks/t-{new.name}"):
+        object_state.expect(pair, name, "MEMBER_SILENT", without=[new.name])
     start()
     report.check("the backup returns and stores both MACs", wait_until(are_stored, 30, 0.2))
     start_witness, start_new, _ = (pair.kill(name) for name in (WITNESS, new.name, old.name))
