@@ -82,6 +82,7 @@ pub(crate) struct Arguments {
 
 /// Options of every command.
 #[derive(Clone, Debug, Args)]
+#[command(next_help_heading = "Global options")]
 pub(crate) struct Global {
     /// Format of the result on stdout
     #[arg(short, long, global = true, value_enum, default_value_t, value_name = "FORMAT")]

@@ -76,6 +76,7 @@ pub(crate) fn help_section() -> String {
     }
     text.push_str(
         "\nEnvironment:\n  SLUICE_ENDPOINTS  as --endpoints\n  \
+         SLUICE_WIDTH      the width that tables fit; 0 for any. Default: that of the terminal\n  \
          NO_COLOR          no colour, if it is set to anything\n  \
          PATH              where `check --host` and `host setup` look for sluiced",
     );

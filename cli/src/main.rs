@@ -49,6 +49,7 @@ fn main() -> ExitCode {
 fn run(arguments: Arguments) -> Result<Exit, Failure> {
     let stdout = io::stdout();
     let colour = colour(arguments.global.color, stdout.is_terminal());
+    output::detect_width(arguments.global.output, stdout.is_terminal());
     let output = Output::new(stdout.lock(), arguments.global.output, colour);
     commands::run(arguments, output)
 }

@@ -22,6 +22,15 @@ fn every_command_and_argument_has_help() {
 }
 
 #[test]
+fn help_lists_own_options_before_global_ones() {
+    let help = parse(["sluice", "fdb", "show", "-h"].map(OsString::from)).unwrap_err().to_string();
+    let (own, global) = help.split_once("Global options:").unwrap();
+
+    assert!(own.contains("--bridge") && !own.contains("--endpoints"), "{help}");
+    assert!(global.contains("--endpoints") && !global.contains("--bridge"), "{help}");
+}
+
+#[test]
 fn fdb_commands_accept_vlan_as_alias_of_vid() {
     for line in [
         "show",

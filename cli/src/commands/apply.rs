@@ -54,7 +54,7 @@ pub(super) async fn apply<W: Write>(
         return Ok(Exit::Ok);
     }
     if out.format.is_text() {
-        out.raw(&plan_text(&plan, &document, out.colour))?;
+        out.wrapped(&plan_text(&plan, &document, out.colour))?;
     }
     if let Some(omissions) = omissions {
         print_note(&omissions.warning);

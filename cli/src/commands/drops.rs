@@ -77,13 +77,11 @@ fn text(answer: &Answer, wide: bool, colour: Colour) -> String {
     if answer.drops.is_empty() {
         text.push_str("no frame was dropped\n");
     } else {
-        let table = table(&answer.drops, wide).text();
-        let mut lines = table.lines();
-        _ = writeln!(text, "{}", lines.next().unwrap_or_default());
-        for (line, drop) in lines.zip(&answer.drops) {
-            _ = writeln!(text, "{}", colour.paint(tone(&drop.severity), line));
-            detail(drop, wide, &mut text);
-        }
+        let drops = &answer.drops;
+        text += &table(drops, wide).decorated(
+            |row, line| colour.paint(tone(&drops[row].severity), line),
+            |row| detail(&drops[row], wide),
+        );
     }
     text.push('\n');
     if let Some(time) = &answer.clear_time {
@@ -137,11 +135,12 @@ fn table(drops: &[Drop], wide: bool) -> Table {
     table
 }
 
-fn detail(drop: &Drop, wide: bool, text: &mut String) {
+fn detail(drop: &Drop, wide: bool) -> String {
+    let mut text = String::new();
     if wide {
         _ = writeln!(text, "    why     {}", drop.meaning);
     }
-    unknown_vlans(&drop.unknown_vlans, if wide { usize::MAX } else { VLANS_SHOWN }, text);
+    unknown_vlans(&drop.unknown_vlans, if wide { usize::MAX } else { VLANS_SHOWN }, &mut text);
     if let Some(sample) = &drop.sample {
         _ = write!(text, "    sample  {}   ({} bytes", sample.summary, sample.frame_length);
         if !sample.interface.is_empty() {
@@ -150,6 +149,7 @@ fn detail(drop: &Drop, wide: bool, text: &mut String) {
         text.push_str(")\n");
     }
     _ = writeln!(text, "    do      {}", drop.remedy);
+    text
 }
 
 fn unknown_vlans(vlans: &[UnknownVlan], most: usize, text: &mut String) {

@@ -19,6 +19,10 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::{Format, Output, Progress, Report, Table, grouped, span, yes_no};
 
+/// Without this, `<50s` for a MAC that is sending now looks like a fault.
+const IDLE_LEGEND: &str =
+    "IDLE counts in sixths of `ageing`: the lowest value includes active MACs";
+
 /// Shows or changes the MAC tables.
 pub(super) async fn run<W: Write>(
     client: &Client,
@@ -93,7 +97,7 @@ fn table(macs: &[Mac], wide: bool) -> Table {
         headings.push("PAYLOAD VLAN");
     }
     let vid = |vid: Option<u32>| vid.map_or_else(String::new, |vid| vid.to_string());
-    let mut table = Table::new(&headings).right(&[2, 6]);
+    let mut table = Table::new(&headings).right(&[2, 6]).legend(IDLE_LEGEND);
     for entry in macs {
         let state = match entry.origin() {
             Origin::Static => "static",

@@ -26,6 +26,8 @@ pub(super) async fn run<W: Write>(
     given: &Frr,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
+    // The configuration is pasted into FRR, where a wrapped line would be two commands.
+    out.width = None;
     let view = async |client: &Client| {
         let (host, taps) = read(client).await?;
         let text = configuration(&host, &taps, given)?;

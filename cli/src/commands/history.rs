@@ -33,7 +33,8 @@ pub(super) async fn history<W: Write>(
     let answer = client.call("read the history", config.list_revisions(request)).await?;
     let names = answer.revisions.iter().map(|record| record.revision.to_string()).collect();
     let wide = out.format == Format::Wide;
-    let mut table = Table::new(&["REVISION", "TIME", "AUTHOR", "CAUSE", "CHANGES", "REQUEST"]);
+    let mut table = Table::new(&["REVISION", "TIME", "AUTHOR", "CAUSE", "CHANGES", "REQUEST"])
+        .optional(&["REQUEST"]);
     for record in &answer.revisions {
         table.row(cells(record, wide));
     }
@@ -41,23 +42,11 @@ pub(super) async fn history<W: Write>(
     Ok(Exit::Ok)
 }
 
-/// Truncates a change's text to leave room for the other columns.
-fn shortened(text: &str) -> String {
-    const WIDTH: usize = 36;
-    if text.chars().count() <= WIDTH {
-        return text.to_owned();
-    }
-    text.chars().take(WIDTH - 1).chain(['…']).collect()
-}
-
 fn cells(record: &RevisionRecord, wide: bool) -> Vec<String> {
     const SHOWN: usize = 2;
-    let all: Vec<_> = record.differences.iter().map(|found| found.text.as_str()).collect();
-    let shown: Vec<String> = if wide {
-        all.iter().map(|text| (*text).to_owned()).collect()
-    } else {
-        all.iter().take(SHOWN).map(|text| shortened(text)).collect()
-    };
+    let all = &record.differences;
+    let shown = all.iter().take(if wide { all.len() } else { SHOWN });
+    let shown: Vec<&str> = shown.map(|found| found.text.as_str()).collect();
     let omitted =
         record.omitted.as_ref().map_or(0, |rest| rest.added + rest.changed + rest.removed);
     let rest = all.len() - shown.len() + omitted as usize;

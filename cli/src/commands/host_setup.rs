@@ -56,7 +56,7 @@ pub(super) fn run<W: Write>(given: &HostSetup, out: &mut Output<W>) -> Result<Ex
         return Err(Failure::HostSetup { code: status.code() });
     }
     if out.format.is_text() {
-        out.raw(if given.undo {
+        out.wrapped(if given.undo {
             "the setup is undone\n"
         } else {
             "this host is set up: see `sluice status`; `sluice host setup --undo` takes it back\n"

@@ -142,7 +142,11 @@ fn ports(ports: &[Port], wide: bool) -> Table {
     if wide {
         headings.extend(["LINK", "MTU", "RX BYTES", "TX BYTES", "DROP RATE", "FORWARDS"]);
     }
-    let mut table = Table::new(&headings).right(&[5, 6, 7, 8, 9, 10, 12, 13, 14, 15]);
+    let mut table = Table::new(&headings).right(&[5, 6, 7, 8, 9, 10, 12, 13, 14, 15]).optional(&[
+        "ROLE",
+        "INTERFACE",
+        "BRIDGE",
+    ]);
     for port in ports {
         let Counters { rx_packets, rx_octets, tx_packets, tx_octets } =
             port.counters.unwrap_or_default();
@@ -178,7 +182,8 @@ fn ports(ports: &[Port], wide: bool) -> Table {
 fn vlans(ports: &[Port]) -> Table {
     let headings =
         ["PORT", "VLAN", "FORWARDS", "RX", "TX", "RX BYTES", "TX BYTES", "RX STORM", "TX STORM"];
-    let mut table = Table::new(&headings).right(&[1, 3, 4, 5, 6, 7, 8]);
+    let mut table =
+        Table::new(&headings).right(&[1, 3, 4, 5, 6, 7, 8]).optional(&["TX BYTES", "RX BYTES"]);
     for port in ports {
         for vlan in &port.vlans {
             let counters = vlan.counters.unwrap_or_default();

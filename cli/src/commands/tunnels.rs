@@ -72,7 +72,9 @@ fn table(peers: &[Peer], wide: bool) -> Table {
             "MACS",
         ]);
     }
-    let mut table = Table::new(&headings).right(&[6, 9, 10, 13, 16, 17, 18, 19, 20]);
+    let mut table = Table::new(&headings)
+        .right(&[6, 9, 10, 13, 16, 17, 18, 19, 20])
+        .optional(&["LOCAL", "KIND", "BRIDGES", "NEXT HOP"]);
     for peer in peers {
         table.row(cells(peer, wide));
     }

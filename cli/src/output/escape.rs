@@ -22,6 +22,11 @@ pub(crate) fn lines(text: &str, colour: Colour) -> String {
     safe
 }
 
+/// Removes the CLI's own colour sequences.
+pub(super) fn without_colour(text: &str) -> String {
+    OWN_SEQUENCES.iter().fold(text.to_owned(), |text, sequence| text.replace(sequence, ""))
+}
+
 /// Escapes multi-line text and indents its continuation lines, so that they cannot be mistaken for the CLI's own
 /// output.
 pub(crate) fn indented(text: &str, columns: usize) -> String {

@@ -7,6 +7,7 @@ mod escape;
 mod progress;
 mod table;
 mod text;
+mod width;
 
 use std::io::{self, Write};
 
@@ -20,6 +21,7 @@ pub(crate) use self::text::{
     OUTCOME, byte_size, duration, enum_word, exact_span, gap, grouped, outage, outcome, rate, span,
     utc_time, vid_ranges, yes_no,
 };
+pub(crate) use self::width::detect_width;
 use crate::failure::Failure;
 
 /// The format of the result.
@@ -107,12 +109,14 @@ pub(crate) struct Output<W> {
     pub(crate) format: Format,
     /// Whether text may be coloured.
     pub(crate) colour: Colour,
+    /// The width at which text is wrapped, if any.
+    pub(crate) width: Option<usize>,
     is_closed: bool,
 }
 
 impl<W: Write> Output<W> {
-    pub(crate) const fn new(writer: W, format: Format, colour: Colour) -> Self {
-        Self { writer, format, colour, is_closed: false }
+    pub(crate) fn new(writer: W, format: Format, colour: Colour) -> Self {
+        Self { writer, format, colour, width: width::limit(), is_closed: false }
     }
 
     /// Whether the reader has closed the pipe, so that a streaming command can stop.
@@ -123,7 +127,7 @@ impl<W: Write> Output<W> {
     /// Writes a report in the format that was asked for.
     pub(crate) fn report<T: Serialize>(&mut self, report: &Report<'_, T>) -> Result<(), Failure> {
         let text = match self.format {
-            Format::Table | Format::Wide => report.text.clone(),
+            Format::Table | Format::Wide => return self.wrapped(&report.text),
             Format::Name => lines(&report.names),
             Format::Json => json(report.value)?,
             Format::Yaml => yaml(report.value)?,
@@ -143,6 +147,15 @@ impl<W: Write> Output<W> {
             Format::Yaml => self.raw("---\n").and_then(|()| self.report(report)),
             Format::Table | Format::Wide | Format::Name => self.report(report),
         }
+    }
+
+    /// Writes text like [`Output::raw`], with long lines wrapped between words.
+    pub(crate) fn wrapped(&mut self, text: &str) -> Result<(), Failure> {
+        let mut text = escaped_lines(text, self.colour);
+        if let Some(limit) = self.width {
+            text = width::wrap(&text, limit);
+        }
+        self.bytes(text.as_bytes())
     }
 
     /// Writes text with terminal control characters escaped.

@@ -1,12 +1,15 @@
 //! Borderless tables in the style of kubectl, easy to read and to parse with `awk`.
 
+mod fit;
+
 use std::fmt::Write as _;
 
 use bridge_model::text::Escaped;
 use comfy_table::presets::NOTHING;
 use comfy_table::{Cell, CellAlignment, ContentArrangement};
 
-use super::{Colour, Tone};
+use self::fit::{Layout, Position};
+use super::{Colour, Tone, width};
 
 /// Placeholder for an empty cell, so that every row has the same number of fields.
 const EMPTY: &str = "-";
@@ -17,6 +20,10 @@ pub(crate) struct Table {
     headings: Vec<String>,
     right: Vec<usize>,
     marked: Vec<&'static str>,
+    /// The number of leading columns that identify a row.
+    key_count: usize,
+    optional: Vec<&'static str>,
+    legend: Option<&'static str>,
     rows: Vec<Vec<String>>,
     notes: Vec<String>,
 }
@@ -28,6 +35,9 @@ impl Table {
             headings,
             right: Vec::new(),
             marked: Vec::new(),
+            key_count: 1,
+            optional: Vec::new(),
+            legend: None,
             rows: Vec::new(),
             notes: Vec::new(),
         }
@@ -42,6 +52,18 @@ impl Table {
     /// Makes [`Table::painted`] highlight the rows that contain one of these cells.
     pub(crate) fn marking(mut self, cells: &[&'static str]) -> Self {
         self.marked.extend(cells);
+        self
+    }
+
+    /// Names the columns that a narrow terminal may leave to `-o wide`, the least important first.
+    pub(crate) fn optional(mut self, headings: &[&'static str]) -> Self {
+        self.optional.extend(headings);
+        self
+    }
+
+    /// Adds an explanation that is printed below the rows on a terminal, but not into a pipe.
+    pub(crate) fn legend(mut self, text: &'static str) -> Self {
+        self.legend = Some(text);
         self
     }
 
@@ -67,6 +89,9 @@ impl Table {
             headings: [&[first.to_owned()][..], &self.headings].concat(),
             right: self.right.iter().map(|column| column + 1).collect(),
             marked: self.marked.clone(),
+            key_count: self.key_count + 1,
+            optional: self.optional.clone(),
+            legend: self.legend,
             rows: Vec::new(),
             notes: Vec::new(),
         }
@@ -86,31 +111,87 @@ impl Table {
 
     /// Renders the table with the marked rows in the error colour.
     pub(crate) fn painted(&self, colour: Colour) -> String {
-        let mut table = comfy_table::Table::new();
-        table
-            .load_style(NOTHING)
-            .set_content_arrangement(ContentArrangement::Disabled)
-            .set_header(self.headings.iter().map(Cell::new));
-        for row in &self.rows {
-            table.add_row(row.iter().map(Cell::new));
+        let paint = |row: usize, line: &str| {
+            let is_marked = self.rows[row].iter().any(|cell| self.marked.contains(&&**cell));
+            if is_marked { colour.paint(Tone::Bad, line) } else { line.to_owned() }
+        };
+        self.decorated(paint, |_| String::new())
+    }
+
+    /// Renders the table. `paint` colours each line of a row, and `details` returns whole lines to print after it. Both
+    /// are given the row's index.
+    pub(crate) fn decorated(
+        &self,
+        paint: impl Fn(usize, &str) -> String,
+        details: impl Fn(usize) -> String,
+    ) -> String {
+        self.render(width::limit(), paint, details)
+    }
+
+    fn render(
+        &self,
+        limit: Option<usize>,
+        paint: impl Fn(usize, &str) -> String,
+        details: impl Fn(usize) -> String,
+    ) -> String {
+        let layout = Layout::new(self, limit);
+        let labelled = |row: &[String], position: Position| {
+            let cells = layout.select(row, position);
+            let pairs = layout.select(&self.headings, position).into_iter().zip(cells);
+            let pairs = pairs.filter(|(_, cell)| *cell != EMPTY || position == Position::Shared);
+            pairs
+                .map(|(heading, cell)| format!("{heading}: {cell}"))
+                .collect::<Vec<_>>()
+                .join("   ")
+        };
+        let grid = self.grid(&layout);
+        let mut lines = grid.lines();
+        let mut text = format!("{}\n", lines.next().unwrap_or_default().trim_end());
+        for (index, (line, row)) in lines.zip(&self.rows).enumerate() {
+            _ = writeln!(text, "{}", paint(index, line.trim_end()));
+            let below = labelled(row, Position::Below);
+            if !below.is_empty() {
+                _ = writeln!(text, "    {}", paint(index, &below));
+            }
+            text.push_str(&details(index));
         }
-        for (index, column) in table.column_iter_mut().enumerate() {
-            column.set_padding((0, 3));
-            if self.right.contains(&index) {
-                column.set_cell_alignment(CellAlignment::Right);
+        if let Some(row) = self.rows.first() {
+            let hidden = layout.select(&self.headings, Position::Hidden).join(", ");
+            let legend = limit.and(self.legend).unwrap_or_default().to_owned();
+            let shared = labelled(row, Position::Shared);
+            for (label, words) in
+                [("in every row:  ", shared), ("-o wide adds ", hidden), ("", legend)]
+            {
+                if !words.is_empty() {
+                    _ = writeln!(text, "{label}{words}");
+                }
             }
         }
-        let is_marked = |row: &Vec<String>| row.iter().any(|cell| self.marked.contains(&&**cell));
-        let marks = [false].into_iter().chain(self.rows.iter().map(is_marked));
-        let mut text = table.lines().zip(marks).fold(String::new(), |text, (line, is_marked)| {
-            let line = line.trim_end();
-            text + &if is_marked { colour.paint(Tone::Bad, line) } else { line.to_owned() } + "\n"
-        });
         for (index, note) in self.notes.iter().enumerate() {
             let gap = if index == 0 { "\n" } else { "" };
             _ = writeln!(text, "{gap}{}", Escaped(note));
         }
         text
+    }
+
+    /// Aligns the columns that stay in the grid.
+    fn grid(&self, layout: &Layout) -> comfy_table::Table {
+        let mut table = comfy_table::Table::new();
+        table
+            .load_style(NOTHING)
+            .set_content_arrangement(ContentArrangement::Disabled)
+            .set_header(layout.select(&self.headings, Position::Grid).into_iter().map(Cell::new));
+        for row in &self.rows {
+            table.add_row(layout.select(row, Position::Grid).into_iter().map(Cell::new));
+        }
+        let indices = (0..self.headings.len()).filter(|at| layout.positions[*at] == Position::Grid);
+        for (index, column) in indices.zip(table.column_iter_mut()) {
+            column.set_padding((0, layout.gap.into()));
+            if self.right.contains(&index) {
+                column.set_cell_alignment(CellAlignment::Right);
+            }
+        }
+        table
     }
 }
 

@@ -2,14 +2,18 @@
 //!
 //! After an intended change: `SNAPSHOTS=overwrite cargo test -p cli`, then read the diff.
 
+use std::collections::HashSet;
+
 use snapbox::{Data, assert_data_eq};
 
 use crate::server::{Daemon, Mode};
+use crate::sluice::{command, finish};
 
 /// Runs `arguments` in each format and compares stdout with `golden/NAME.FORMAT`.
 #[track_caller]
 pub(crate) fn check(mood: Mode, name: &str, arguments: &[&str], code: i32) {
-    let daemon = Daemon::start(mood);
+    let daemon = Daemon::start(mood.clone());
+    let mut table = String::new();
     let mut values: Vec<serde_json::Value> = Vec::new();
     for format in ["table", "wide", "name", "json", "yaml"] {
         let mut all = arguments.to_vec();
@@ -21,10 +25,39 @@ pub(crate) fn check(mood: Mode, name: &str, arguments: &[&str], code: i32) {
         match format {
             "json" => values.push(serde_json::from_str(&outcome.stdout).unwrap()),
             "yaml" => values.push(serde_saphyr::from_str(&outcome.stdout).unwrap()),
+            "table" => table = outcome.stdout,
             _ => {}
         }
     }
     assert_eq!(values[0], values[1], "{name}: JSON and YAML differ");
+    if table.lines().any(|line| line.chars().count() > 80) {
+        check_narrow(mood, name, arguments, &table);
+    }
+}
+
+/// Checks that at 80 columns every line fits and no word of the `whole` output is cut, and compares the result with
+/// `golden/NAME.narrow`.
+#[track_caller]
+fn check_narrow(mood: Mode, name: &str, arguments: &[&str], whole: &str) {
+    let daemon = Daemon::start(mood);
+    let mut command = command();
+    command.env("SLUICE_ENDPOINTS", format!("unix:{}", daemon.socket().display()));
+    command.env("SLUICE_WIDTH", "80").args(arguments);
+    let narrow = finish(command, "hosts: []\n").stdout;
+    for line in narrow.lines() {
+        assert!(line.chars().count() <= 80 || !line.trim().contains(' '), "{name}: {line}");
+    }
+    let (whole_words, narrow_words) = (words(whole), words(&narrow));
+    // The heading of an empty column may go with it, and optional columns go with a note.
+    let is_value = |word: &&&str| word.contains(|c: char| c.is_lowercase() || c.is_numeric());
+    let lost = whole_words.difference(&narrow_words).find(is_value);
+    assert!(lost.is_none() || narrow.contains("\n-o wide adds "), "{name} lacks {lost:?}");
+    compare(&format!("{name}.narrow"), &narrow);
+}
+
+fn words(text: &str) -> HashSet<&str> {
+    let words = text.split([' ', '\n', ',']).map(|word| word.trim_end_matches(':'));
+    words.filter(|word| !word.is_empty()).collect()
 }
 
 #[track_caller]

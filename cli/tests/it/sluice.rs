@@ -15,7 +15,7 @@ pub(crate) struct Outcome {
 /// Returns a command for `sluice`, without the environment variables that affect it.
 pub(crate) fn command() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_sluice"));
-    for name in ["SLUICE_ENDPOINTS", "NO_COLOR", "CLICOLOR_FORCE", "COLUMNS"] {
+    for name in ["SLUICE_ENDPOINTS", "SLUICE_WIDTH", "NO_COLOR", "CLICOLOR_FORCE", "COLUMNS"] {
         command.env_remove(name);
     }
     command.stdin(Stdio::null());

@@ -203,13 +203,11 @@ fn text(lists: &[(&str, &ListEventsResponse)], style: Style) -> String {
     for event in &events {
         table.row(style.cells(event));
     }
-    let table = table.text();
-    let mut lines = table.lines();
-    let heading = lines.next().filter(|_| !events.is_empty());
-    let mut text = format!("{}\n", heading.unwrap_or("no events"));
-    for (line, event) in lines.zip(&events) {
-        _ = writeln!(text, "{}", style.paint(event, line));
-    }
+    let mut text = if events.is_empty() {
+        "no events\n".to_owned()
+    } else {
+        table.decorated(|row, line| style.paint(events[row], line), |_| String::new())
+    };
     for (host, list) in lists {
         let host = if host.is_empty() { String::new() } else { format!("{host}: ") };
         if list.omitted > 0 {

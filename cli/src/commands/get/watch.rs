@@ -177,7 +177,7 @@ impl Watch<'_> {
     fn show<W: Write>(&mut self, changes: &[Change], out: &mut Output<W>) -> Result<(), Failure> {
         if out.format.is_text() {
             let text = self.lines(changes, out.format);
-            return out.raw(&text);
+            return out.wrapped(&text);
         }
         for change in changes {
             if out.format == Format::Yaml {
