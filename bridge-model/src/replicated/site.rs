@@ -202,7 +202,9 @@ impl Replicated {
             Cause::Expired(_) | Cause::Reverted(_) => return Ok(Arc::new(site)),
         }
         limits::check_after(&site, changes).map_err(|errors| {
-            Refusal::Limits(errors.into_iter().map(|error| error.relative_to(before)).collect())
+            Refusal::Limits(
+                errors.into_iter().map(|error| error.relative_to(before, &site)).collect(),
+            )
         })?;
         if plan.is_beside_pending {
             self.check_beside_pending(&site, changes, author)?;

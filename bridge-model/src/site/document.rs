@@ -168,7 +168,8 @@ impl<'n> Document<'n> {
         let whole = base.merge(&self.topology, Prune::Keep);
         let is_small_part = object_count(&self.topology) < object_count(base) / 8;
         let checked = if is_small_part { whole.check_since(base) } else { whole.check() };
-        let errors = checked.err().unwrap_or_default();
+        let errors = checked.err().unwrap_or_default().into_iter();
+        let errors: Vec<_> = errors.map(|error| error.blaming_change(base, &whole)).collect();
         let mut missing = Vec::new();
         for error in &errors {
             let target = match error {

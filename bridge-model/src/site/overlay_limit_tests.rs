@@ -243,6 +243,21 @@ fn underlay_link_names_either_an_interface_or_a_lag() {
 }
 
 #[test]
+fn underlay_is_not_advised_onto_a_lag_that_spans_hosts() {
+    for vlan in ["", ", vlan: 40"] {
+        let site = format!(
+            "hosts: [{{name: a, underlay: [{{interface: up1{vlan}, addresses: 192.0.2.1/24}}]}}, {{name: b}}]\n\
+             lags: [{{name: l, members: [{{host: a, interface: up1}}, {{host: b, interface: up1}}]}}]"
+        );
+
+        let errors = parse("site.yaml", &site).unwrap_err();
+
+        let help = &errors.iter().next().unwrap().help;
+        assert_eq!(help, "put the underlay on an interface that is no member of lags/l");
+    }
+}
+
+#[test]
 fn kernel_tap_is_exclusive_to_one_underlay_link() {
     let kernel = |others: String| {
         underlay("{interface: up0, addresses: 192.0.2.1/24, kernel: §tap0}", &others)

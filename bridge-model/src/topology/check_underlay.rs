@@ -125,13 +125,17 @@ impl Topology {
     ) -> Option<OverlayError> {
         let object = ref_to(Kind::Host, &binding.host);
         let lag = ports.lag.map(|lag| ref_to(Kind::Lag, lag));
+        let fits_lag = ports
+            .lag
+            .and_then(|lag| self.lags.get(lag))
+            .is_some_and(|lag| self.lag_error((index, link), binding.clone(), lag).is_none());
         let Some(vlan) = link.vlan else {
             let native = ports.trunk.filter(|trunk| trunk.native.is_some());
             let other = lag
                 .or_else(|| native.map(|trunk| ref_to(Kind::Trunk, &trunk.name)))
                 .or_else(|| ports.access.map(|port| ref_to(Kind::AccessPort, &port.name)))?;
             let spot = FieldPath::link(index, link.attachment.key());
-            return Some(OverlayError::UntaggedTaken { object, spot, binding, other });
+            return Some(OverlayError::UntaggedTaken { object, spot, binding, other, fits_lag });
         };
         let spot = FieldPath::link(index, "vlan");
         if let Some(trunk) = ports.trunk
@@ -139,7 +143,14 @@ impl Topology {
         {
             let other = ref_to(Kind::Trunk, &trunk.name);
             if trunk.native == Some(vlan) || self.carried_vids(trunk).contains(vlan) {
-                return Some(OverlayError::VlanTaken { object, spot, binding, vlan, other });
+                return Some(OverlayError::VlanTaken {
+                    object,
+                    spot,
+                    binding,
+                    vlan,
+                    other,
+                    fits_lag,
+                });
             }
             // All VLANs of one interface must use the same TPID.
             if trunk.tpid != Tpid::CTag {
@@ -152,7 +163,7 @@ impl Topology {
             bridge.is_some_and(|bridge| bridge.transparent || bridge.dot1q_tunnel)
         });
         let other = lag.or_else(|| with_tags.map(|port| ref_to(Kind::AccessPort, &port.name)))?;
-        Some(OverlayError::VlanTaken { object, spot, binding, vlan, other })
+        Some(OverlayError::VlanTaken { object, spot, binding, vlan, other, fits_lag })
     }
 }
 

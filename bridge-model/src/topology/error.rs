@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use super::error_macro::site_errors;
-use super::{Binding, FieldPath, Kind, ObjectRef, OverlayError, Topology};
+use super::{Binding, FieldPath, Kind, ObjectRef, OverlayError};
 use crate::types::{MacAddr, VlanId, Vni};
 
 const NEEDS_MODE: &str = "set `mode: stp-transparent`: in the other modes the trunks lead to one \
@@ -272,18 +272,6 @@ site_errors! {
 }
 
 impl TopologyError {
-    /// Restates the error as caused by a change from `before`: a missing reference becomes `InUse` if the change
-    /// removed its target.
-    #[must_use]
-    pub fn relative_to(self, before: &Topology) -> Self {
-        match self {
-            Self::Missing { object: other, target: object, .. } if before.contains(&object) => {
-                Self::InUse { object, other }
-            }
-            error => error,
-        }
-    }
-
     /// The key in the site file that holds the value at fault.
     pub const fn field(&self) -> &'static str {
         self.spot().field

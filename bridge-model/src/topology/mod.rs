@@ -1,5 +1,6 @@
 //! The site as the administrator describes it: its objects, the constraints between them, and diffs.
 
+mod blame;
 mod change;
 mod check;
 mod check_addresses;

@@ -108,10 +108,12 @@ site_errors! {
         binding: Binding,
         /// The access port, the trunk with a native VLAN, or the LAG.
         other: ObjectRef,
+        /// Whether `other` is a LAG on which the link would be valid.
+        fits_lag: bool,
     } = "underlay_untagged_taken",
         meaning: "An untagged underlay link is on an interface whose untagged frames belong to an access port, to a trunk's native VLAN or to a LAG.",
         message: ("{object}: untagged frames of {binding} already belong to {other}"),
-        help: ("{}", lag_hint(binding, other).unwrap_or_else(|| format!("put the underlay on a VLAN (`vlan`) or on another interface than {binding}, or change {other}"))),
+        help: ("{}", lag_hint(binding, other, *fits_lag).unwrap_or_else(|| format!("put the underlay on a VLAN (`vlan`) or on another interface than {binding}, or change {other}"))),
         spot: *spot, other: Some(other);
     VlanTaken {
         object: ObjectRef,
@@ -120,10 +122,12 @@ site_errors! {
         vlan: VlanId,
         /// The trunk, the access port of a transparent bridge, or the LAG.
         other: ObjectRef,
+        /// Whether `other` is a LAG on which the link would be valid.
+        fits_lag: bool,
     } = "underlay_vlan_taken",
         meaning: "An underlay link is on a VLAN that a port of the same interface carries: a trunk by its allowed list, a VLAN link or its native VLAN; an access port of a bridge whose tags are payload; or a LAG.",
         message: ("{object}: VLAN {vlan} of {binding} already belongs to {other}"),
-        help: ("{}", lag_hint(binding, other).unwrap_or_else(|| format!("choose another `vlan` for the underlay, or take VLAN {vlan} from {other}"))),
+        help: ("{}", lag_hint(binding, other, *fits_lag).unwrap_or_else(|| format!("choose another `vlan` for the underlay, or take VLAN {vlan} from {other}"))),
         spot: *spot, other: Some(other);
     UnderlayTpid {
         object: ObjectRef,
@@ -293,8 +297,11 @@ fn holder(object: &ObjectRef, other: &ObjectRef) -> String {
 }
 
 /// The fix for an underlay link on the interface `binding`, if `other` is the LAG that has this member.
-fn lag_hint(binding: &Binding, other: &ObjectRef) -> Option<String> {
+fn lag_hint(binding: &Binding, other: &ObjectRef, fits_lag: bool) -> Option<String> {
     let (lag, interface) = (&other.id, &binding.interface);
+    if fits_lag {
+        return Some(format!("write `lag: {lag}` in place of `interface: {interface}`"));
+    }
     (other.kind == Kind::Lag)
-        .then(|| format!("write `lag: {lag}` in place of `interface: {interface}`"))
+        .then(|| format!("put the underlay on an interface that is no member of {other}"))
 }

@@ -180,7 +180,7 @@ impl Draft {
 /// Runs the full validation on `after`, and reports errors as the state machine would for a change from `before`.
 pub(super) fn full_check(before: &Topology, after: &Topology) -> Result<(), Refusal> {
     let of_change = |errors: Vec<TopologyError>| {
-        Refusal::Limits(errors.into_iter().map(|error| error.relative_to(before)).collect())
+        Refusal::Limits(errors.into_iter().map(|error| error.relative_to(before, after)).collect())
     };
     after.check().map_err(of_change)
 }
