@@ -59,7 +59,6 @@ pub(crate) use self::suppression::{Suppression, SuppressionFlush, SuppressionSho
 pub(crate) use self::top::{Sort, Top};
 pub(crate) use self::trace::{Captured, FrameFields, Protocol, Trace};
 
-use crate::client::DEFAULT_ENDPOINT;
 use crate::output::Format;
 
 /// Operates a Sluice gateway, which bridges the VLANs of a physical network to virtual bridges.
@@ -105,7 +104,7 @@ pub(crate) struct Access {
         long,
         global = true,
         env = "SLUICE_ENDPOINTS",
-        default_value = DEFAULT_ENDPOINT,
+        default_value = crate::endpoint::local(),
         value_name = "LIST"
     )]
     pub(crate) endpoints: String,

@@ -41,9 +41,6 @@ use crate::args::Access;
 use crate::failure::Failure;
 use crate::output::Progress;
 
-/// Socket of the local daemon.
-pub(crate) const DEFAULT_ENDPOINT: &str = "unix:/run/sluice/sluiced.sock";
-
 /// Maximum gRPC message size, equal to the largest response that a daemon sends.
 const MESSAGE_BYTES_MAX: usize = 64 << 20;
 

@@ -52,7 +52,7 @@ exit_codes! {
     Timeout = 7, "timeout", "No answer came within `--timeout`, or not every worker runs the change yet.",
         "Check with `sluice status`: a change may or may not have been made.";
     Denied = 8, "denied", "The user may not do this, or may not open the control socket.",
-        "Run the command as root, or as a member of the group that owns the socket (`control.group` in the node file).";
+        "Run the command as root, or as a member of the group that owns the socket (`control.group` in the node file). Over https, use a valid certificate or token with a sufficient role.";
     Differences = 10, "differences", "`diff` found differences.",
         "Review them, then `sluice apply`.";
     TraceDropped = 11, "trace_dropped", "`trace` found that the frame would be dropped.",

@@ -148,7 +148,7 @@ pub(crate) enum Failure {
     #[error("cannot read {}: {source}{}", .path.display(), read_remedy(.source))]
     Read { path: PathBuf, source: io::Error },
     /// A file cannot be written.
-    #[error("cannot write {}: {source}\n  choose a directory that you may write to", .path.display())]
+    #[error("cannot write {}: {source}\n  {}", .path.display(), write_remedy(.source))]
     Write { path: PathBuf, source: io::Error },
     /// A key or certificate file already exists and would be overwritten.
     #[error(
@@ -198,9 +198,9 @@ pub(crate) enum Failure {
     HostCheck { reason: String, remedy: &'static str },
     /// `sluiced` exited without a result, and printed the reason itself.
     #[error(
-        "{} gave no result and exited {}\n  its own message is above",
+        "{} {}",
         .daemon.display(),
-        .code.map_or_else(|| "on a signal".to_owned(), |code| format!("with code {code}"))
+        .code.map_or("was killed by a signal", |_| "stopped for the reason above")
     )]
     DaemonRefused {
         /// The program that was run.
@@ -359,9 +359,8 @@ fn no_daemon(tried: &[(String, String)]) -> String {
     for (endpoint, reason) in tried {
         _ = writeln!(text, "no daemon answers at {endpoint}: {reason}");
     }
-    text + "  start it with `systemctl start sluiced`, or `sluiced --config /etc/sluice/sluice.toml`\n  \
-     on a new host, run `sluice host setup` first\n  \
-     or name another endpoint with --endpoints or SLUICE_ENDPOINTS"
+    let remedy = tried.first().map_or("", |(endpoint, _)| crate::endpoint::remedy(endpoint));
+    format!("{text}  {remedy}\n  or name another endpoint with --endpoints or SLUICE_ENDPOINTS")
 }
 
 fn refused(task: &str, status: &Status) -> String {
@@ -402,10 +401,21 @@ fn refused(task: &str, status: &Status) -> String {
 
 fn read_remedy(error: &io::Error) -> &'static str {
     match error.kind() {
-        io::ErrorKind::NotFound => "\n  check the path given with -f; `-f -` reads stdin",
+        io::ErrorKind::NotFound => "\n  check the path",
         io::ErrorKind::PermissionDenied => "\n  run the command as a user who may read it",
-        io::ErrorKind::IsADirectory => "\n  name a file in it: a site is one document",
+        io::ErrorKind::IsADirectory => "\n  name a file in it",
         _ => "",
+    }
+}
+
+fn write_remedy(error: &io::Error) -> &'static str {
+    match error.kind() {
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
+            "free some space there, or choose another directory"
+        }
+        io::ErrorKind::NotFound => "create its directory, or choose another one",
+        io::ErrorKind::IsADirectory => "name a file in it",
+        _ => "choose a directory that you may write to",
     }
 }
 

@@ -10,6 +10,7 @@
 mod args;
 mod client;
 mod commands;
+mod endpoint;
 mod exit;
 mod explain;
 mod failure;

@@ -97,7 +97,7 @@ conditions! {
     NodeFileRefused = "NODE_FILE_REFUSED", Error,
         meaning: "A reload did not apply the node file: it has mistakes, looks empty or cut off, exceeds a limit, or lacks an interface that the site uses.",
         effect: "The gateway keeps its previous interfaces. A restart would read the file as it is: with mistakes it fails, and ports over a limit are left out.",
-        remedy: "Do what the message says, then run `sluice interface reload`.";
+        remedy: "Correct the node file where the message points, then run `sluice interface reload`.";
     AddedInterfacesDamaged = "ADDED_INTERFACES_DAMAGED", Error,
         meaning: "The file in the state folder that keeps the interfaces of `sluice interface add` could not be read at start-up.",
         effect: "These interfaces are missing, and no interface can be added or removed through the API. The interfaces of the node file work.",
@@ -106,12 +106,12 @@ conditions! {
     RevisionRefused = "REVISION_REFUSED", Error,
         meaning: "The cluster has committed a revision that this host cannot run in full.",
         effect: "This host runs what the message says: the part that fits, an older revision, or nothing. If it lacks VLANs, other gateways forward in its place where they can.",
-        remedy: "Change what the message names, or roll back: `sluice rollback REVISION`.",
+        remedy: "Change what the message names, or return to an earlier revision (`sluice history`, `sluice rollback REVISION`).",
         details: "The revision is valid for the site and for the member that checked it, but this host lacks something that it needs. If the site is over a limit, `sluice check -f FILE` on an export shows by how much. The condition clears when the whole site runs here. See docs/reference/limits.md.";
     StoreUnavailable = "STORE_UNAVAILABLE", Error,
         meaning: "This member cannot use its copy of the cluster's store.",
         effect: "Forwarding continues. This host refuses changes and does not vote. If the store has been open since the start, the host follows the other members in memory and takes part in fail-over.",
-        remedy: "Do what the message says. sluiced retries every few seconds and needs no restart.",
+        remedy: "Free space for the `state` folder or make it writable; sluiced retries by itself. If the store is damaged or the host was removed, join again as the message describes.",
         details: "A full or read-only file system is retried until it works. A damaged store has to be removed by hand, and the host then joins again as a new member. A host that was removed from its cluster also reports this.";
     LogDiverged = "LOG_DIVERGED", Error,
         meaning: "This member has committed changes that the leader's log lacks. A voter has gone back to an older disk, such as a VM snapshot.",
@@ -121,7 +121,7 @@ conditions! {
     CertificateExpired = "CERTIFICATE_EXPIRED", Error,
         meaning: "A certificate or CA that this host uses has expired.",
         effect: "New connections that depend on it fail: those of remote clients, of joining hosts, and with members before release 0.3.0.",
-        remedy: "Do what the message says.",
+        remedy: "Renew or replace the certificate that the message names. `sluice cluster credentials` lists them all.",
         details: "If the date is not in the past, check the clock of this host. See docs/operate/security.md.";
     ForwarderConflict = "FORWARDER_CONFLICT", Error,
         meaning: "A gateway that is not in step with this cluster wants to forward the same VLANs.",
@@ -233,7 +233,7 @@ conditions! {
     ControllerProblem = "CONTROLLER_PROBLEM", Warning,
         meaning: "Something that the zone's controller says, or needs, does not fit this host or the site.",
         effect: "That part is not in use. All else is.",
-        remedy: "Do what the message says.";
+        remedy: "Correct what the message names, in the controller or in the site. `sluice fabric peers` shows the peers in use.";
     FabricVniUnknown = "FABRIC_VNI_UNKNOWN", Warning,
         meaning: "The controller names peers or MACs in a VNI that no bridge on this host has.",
         effect: "They are kept, and used as soon as a bridge has the VNI.",
@@ -278,7 +278,7 @@ conditions! {
     SiteFileEdited = "SITE_FILE_EDITED", Warning,
         meaning: "The site file was edited on disk and has not been loaded.",
         effect: "The gateway keeps its previous configuration. Changes are refused so that the edit is not lost, except an owner's changes to its own objects.",
-        remedy: "Load the file with `systemctl reload sluiced` (SIGHUP).";
+        remedy: "Load the file with `systemctl reload sluiced` (SIGHUP). To discard the edit, delete the file: sluiced writes it again.";
     SiteFileMissing = "SITE_FILE_MISSING", Warning,
         meaning: "This host has neither a site file nor a site that it can run.",
         effect: "At the next start this host would have no ports.",
@@ -302,7 +302,7 @@ conditions! {
     MemberStoreUnavailable = "MEMBER_STORE_UNAVAILABLE", Warning,
         meaning: "Another gateway or witness cannot use its store, or its log contradicts the leader's.",
         effect: "That member stores no changes, so changes stop if another voter fails.",
-        remedy: "Do what the message says, on that member.";
+        remedy: "On that member, free space for the `state` folder or make it writable. If its store is damaged or its log has diverged, remove the member and join it again: see docs/operate/recovery.md.";
     MemberSilent = "MEMBER_SILENT", Warning,
         meaning: "This host has not heard from another cluster member for several seconds.",
         effect: "What that member last reported may be out of date. Without a majority of the voters, nothing can be changed.",
@@ -316,7 +316,7 @@ conditions! {
     MemberRefuses = "MEMBER_REFUSES", Warning,
         meaning: "Another member cannot run a revision that the cluster has committed.",
         effect: "That member runs only a part of the revision, or an older one.",
-        remedy: "Change what the message names, or roll back: `sluice rollback REVISION`. `sluice status` on that member says more.";
+        remedy: "Change what the message names, or return to an earlier revision (`sluice history`, `sluice rollback REVISION`). `sluice status` on that member says more.";
     ClockSkew = "CLOCK_SKEW", Warning,
         meaning: "The wall clock of a member is more than five seconds from the cluster time, the median of the gateways' and witnesses' clocks.",
         effect: "That member's events and log lines have wrong times, and it may refuse the certificates of remote clients. Forwarding and fail-over do not use the wall clock.",
@@ -325,12 +325,12 @@ conditions! {
     CertificateExpiring = "CERTIFICATE_EXPIRING", Warning,
         meaning: "A certificate or CA that this host uses expires soon.",
         effect: "None until the date in the message; then connections that depend on it fail.",
-        remedy: "Do what the message says.",
+        remedy: "Before that date, renew or replace the certificate that the message names. `sluice cluster credentials` lists them all.",
         details: "The condition is raised in the last quarter of the certificate's lifetime, at most a year ahead. See docs/operate/security.md.";
     ApiUnserved = "API_UNSERVED", Warning,
         meaning: "The node file sets an address for the remote API, but sluiced cannot serve the API there.",
         effect: "Remote clients cannot connect; the local socket works.",
-        remedy: "Do what the message says. sluiced retries every few seconds.",
+        remedy: "Provide the certificates or free the address, as the message says; sluiced keeps trying. Or correct `api.listen` in the node file and restart sluiced.",
         details: "The remote API needs certificates, which a host has after `sluice cluster init` or `sluice cluster join`.";
     MetricsUnserved = "METRICS_UNSERVED", Warning,
         meaning: "The node file sets an address for the metrics, but sluiced cannot listen there.",
@@ -403,7 +403,7 @@ conditions! {
     MacTableFull = "MAC_TABLE_FULL", Warning,
         meaning: "The MAC table is at least 90% full.",
         effect: "The ports with the most MACs stop learning, and frames to unlearned MACs are flooded.",
-        remedy: "Set `macLimit` on the port or bridge that learns the most (`sluice fdb show`).";
+        remedy: "Set `macLimit` on the port or bridge that learns the most (`sluice ports`), or raise `stations` in the node file and restart sluiced.";
     CountersExhausted = "COUNTERS_EXHAUSTED", Warning,
         meaning: "This host has had more ports at a time, or more trunk names since it started, than it has counters for.",
         effect: "Further ports forward, but they share one set of counters and their `macLimit` is not enforced.",
@@ -449,7 +449,7 @@ conditions! {
     CaRotation = "CA_ROTATION", Info,
         meaning: "The CAs of the cluster are being replaced.",
         effect: "The old and the new CAs are both trusted until the rotation is finished.",
-        remedy: "Do what the message says.",
+        remedy: "Keep all members running until they use the new CAs. Then update the API clients, and run `sluice cluster rotate-ca finish`.",
         details: "The steps of a rotation are in docs/operate/security.md.";
     OnTrial = "ON_TRIAL", Info,
         meaning: "A commit-confirmed change is pending, and will be rolled back unless it is confirmed.",

@@ -133,10 +133,10 @@ drop_reasons! {
         "Find the sender in the sample frame and repair its driver or its configuration.";
     AdminDown = "admin_down", Admission, Config,
         "The port, its bridge or its gateway bridge is administratively down.",
-        "Set `admin: up` on the object named in the sample, or unplug the sender.";
+        "Set `admin: up` on the port, its bridge or its gateway bridge, whichever is down; or unplug the sender.";
     PortUnbound = "port_unbound", Admission, Config,
-        "The frame arrived on a device of the node file to which no port is bound.",
-        "Bind a trunk or an access port to this interface, or remove the device from the node file.";
+        "The frame arrived on an interface to which no port is bound.",
+        "Bind a trunk or an access port to this interface, or remove the interface.";
     RxLinkDown = "rx_link_down", Admission, Expected,
         "The frame was still in the receive queue of a device that had lost carrier.",
         "Usually nothing. A high rate means that the link flaps.";
@@ -154,7 +154,7 @@ drop_reasons! {
         "Nothing if the limit is meant to hold: TCP finds it by losing frames. Otherwise raise `rateLimit.ingress`; on a trunk, the sample names the VLAN.";
     MacLimit = "mac_limit", Learn, Capacity,
         "The bridge or port has reached its MAC limit, and its policy drops frames from new MACs.",
-        "Raise `macLimit`, set its policy to `forward`, or find the end host that sends from many MACs.";
+        "Raise `macLimit`, set `macLimitPolicy: forward`, or find the end host that sends from many MACs.";
     BpduOnAccess = "bpdu_on_access", Reserved, Config,
         "A spanning tree frame arrived on an access port. Access ports take no part in spanning tree, so the frame is not forwarded.",
         "Turn off spanning tree on the attached device, or connect it to a trunk of a gateway bridge.";
@@ -220,7 +220,7 @@ drop_reasons! {
         "Nothing, if no such end host exists. One that is silent for longer than `ageing`, or is on a port that does not learn, needs an entry in `staticMacs`.";
     NoBuffer = "no_buffer", Forward, Capacity,
         "There was no free buffer for a copy of a flooded frame, for a fragment, or for a segment of a VM's super-frame.",
-        "Raise `memory` in the node file, or find the source of the flooding.";
+        "Find the source of the flooding (`sluice top`), and limit it with `stormControl`. If interfaces were added since the start, restart sluiced, which sizes the buffers for them; `memory` in the node file adds none.";
     StormEgress = "storm_egress", Transmit, Attack,
         "The BUM traffic that leaves the port, or a VLAN on it, exceeds its storm control limit.",
         "Look for a loop or a broken sender on the other side: the sample names where the frame came in. Raise the limit in `stormControl` of the port if the rate is legitimate.";
@@ -258,8 +258,8 @@ drop_reasons! {
         "A worker had to fragment, or to reassemble, more than 50,000 tunnel packets in a second.",
         "Raise the MTU of the underlay, or lower that of the end hosts; `sluice tunnels` shows the MTU that fits.";
     VtepUnknown = "vtep_unknown", Tunnel, Config,
-        "The sender of the tunnel packet is neither a host of a tunnel zone nor an external VTEP that is configured for the bridge.",
-        "Add the VTEP as a `tunnels` object, or its bridge to that object's `bridges`; otherwise stop the sender.";
+        "The sender of the tunnel packet is not a peer of the bridge: it is unknown, takes no part in the bridge, or is a Sluice host that is not yet known to run a recent revision.",
+        "For an external VTEP, add a `tunnels` object that has the bridge in `bridges`, or have the zone's controller name it. For a Sluice host, a few such frames around a start or a change are normal; if they go on, see `sluice status --all-hosts`.";
     VniUnknown = "vni_unknown", Tunnel, Config,
         "No bridge of this host has this VNI (or GRE key).",
         "Compare `vni` of the bridge on both sides. While a bridge is being removed a few such frames are normal.";

@@ -1,3 +1,5 @@
+mod advice;
+
 use clap::CommandFactory;
 
 use super::objects::target;
@@ -80,6 +82,7 @@ fn fill_placeholders(line: &str) -> Vec<String> {
     let word = |word: &str| match word {
         "MAC" => "52:54:00:00:00:01".to_owned(),
         "KIND" => "bridges".to_owned(),
+        "KIND/NAME" => "bridges/web".to_owned(),
         "REASON" => "hairpin".to_owned(),
         "ROLE" => "viewer".to_owned(),
         "COMMAND" => "status".to_owned(),
@@ -98,30 +101,8 @@ fn shell_commands(page: &str) -> Vec<String> {
     commands.filter(|text| text.starts_with("sluice ")).map(|text| format!("`{text}`")).collect()
 }
 
-/// Collects the Rust sources under `directory`, with lines joined and each parenthesised `sluice` command extracted.
-fn collect_sources(directory: &std::path::Path, texts: &mut Vec<String>) {
-    for entry in std::fs::read_dir(directory).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            collect_sources(&path, texts);
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
-            let text = std::fs::read_to_string(path).unwrap();
-            let lines: Vec<_> =
-                text.lines().map(|line| line.trim().trim_end_matches('\\')).collect();
-            let text = lines.join(" ").replace("//! ", "").replace("/// ", "");
-            let mut rest = text.as_str();
-            while let Some((_, after)) = rest.split_once("(sluice ") {
-                let (command, left) = after.split_once(')').unwrap_or((after, ""));
-                texts.push(format!("`sluice {command}`"));
-                rest = left;
-            }
-            texts.push(text);
-        }
-    }
-}
-
 #[test]
-fn commands_quoted_in_docs_and_messages_parse() {
+fn commands_quoted_in_docs_and_explanations_parse() {
     let root = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
     let pages = ["README", "docs/README", "docs/concepts", "docs/first-site", "docs/glossary"];
     let read = |page: &str| std::fs::read_to_string(format!("{root}/{page}.md")).unwrap();
@@ -136,15 +117,6 @@ fn commands_quoted_in_docs_and_messages_parse() {
     }
     let listed: Vec<String> = texts.iter().flat_map(|page| shell_commands(page)).collect();
     texts.extend(listed);
-    for directory in [
-        "cluster/src",
-        "cluster/raft/src",
-        "cluster/security/src",
-        "bridge-model/src/replicated",
-        "proto/src",
-    ] {
-        collect_sources(std::path::Path::new(&format!("{root}/{directory}")), &mut texts);
-    }
     for topic in crate::explain::topics() {
         texts.push(format!("{} {}", topic.meaning, topic.remedy.unwrap_or_default()));
     }

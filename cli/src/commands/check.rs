@@ -69,6 +69,11 @@ fn check_file<W: Write>(
     let is_whole = base.is_none();
     let base = base.map_or_else(|| Ok(Topology::default()), read_base)?;
     let document = Document::read_site(file)?;
+    if is_node_file(&document.text) {
+        let message = "this is TOML, like a node file; a site file is YAML or JSON".to_owned();
+        let help = "check a node file with `sluice check --host --config FILE`";
+        return refuse(document.name, file_level_error("syntax", message, help), out);
+    }
     // With `--base` the document removes nothing, so truncation is harmless and only an empty document is rejected.
     // Parse errors take precedence over suspected truncation.
     let truncation = Truncation::of(&document.text).filter(|found| match found {
@@ -111,6 +116,13 @@ fn check_file<W: Write>(
             Ok(if verdict.problems.is_empty() { Exit::Ok } else { Exit::Problems })
         }
     }
+}
+
+/// Whether the text is TOML with a value in it, which no site document is.
+fn is_node_file(text: &str) -> bool {
+    const BYTES_MAX: usize = 1 << 20;
+    let has_value = text.len() <= BYTES_MAX && text.contains('=');
+    has_value && text.parse::<toml::Table>().is_ok_and(|table| !table.is_empty())
 }
 
 /// Reports an error that has no location in the document.

@@ -28,6 +28,17 @@ fn peer_groups(conditions: &[Condition]) -> HashMap<&str, usize> {
     PER_PEER_REASONS.into_iter().filter_map(group).collect()
 }
 
+/// Whether two successive conditions are warnings about the same problem of the site.
+fn continues_warning(previous: &Condition, next: &Condition) -> bool {
+    [previous, next].iter().all(|one| one.reason == Reason::ConfigWarning.word())
+        && (is_count(next) || previous.message == next.message || previous.remedy == next.remedy)
+}
+
+/// Whether the condition counts the warnings that the daemon has left out. Its object is then a collection.
+fn is_count(condition: &Condition) -> bool {
+    condition.reason == Reason::ConfigWarning.word() && !condition.object.contains('/')
+}
+
 /// A root-cause condition and its consequences.
 #[derive(Debug)]
 pub(super) struct Finding<'a> {
@@ -37,19 +48,24 @@ pub(super) struct Finding<'a> {
     pub(super) severity: Severity,
 }
 
-/// Groups `conditions` into findings, keeping their worst-first order. Many unreachable peers form one finding.
+/// Groups `conditions` into findings, keeping their worst-first order. Many unreachable peers form one finding, and so
+/// do the site's warnings about one problem.
 pub(super) fn findings(conditions: &[Condition]) -> Vec<Finding<'_>> {
     let listed = conditions.iter().enumerate().rev();
     let listed: HashMap<_, _> = listed.map(|(at, one)| ((&one.reason, &one.object), at)).collect();
     let mut findings: Vec<Finding<'_>> = Vec::new();
     let peer_groups = peer_groups(conditions);
     let mut positions = HashMap::new();
+    let mut previous: Option<(&Condition, usize)> = None;
     for (at, condition) in conditions.iter().enumerate() {
         // The cause may be missing from a truncated status.
         let cause = condition.cause.as_ref();
         let head = cause.and_then(|cause| listed.get(&(&cause.reason, &cause.object)).copied());
         let head = head.unwrap_or(at);
         let head = peer_groups.get(&*conditions[head].reason).copied().unwrap_or(head);
+        let alike = previous.filter(|(previous, _)| continues_warning(previous, condition));
+        let head = alike.map_or(head, |(_, head)| head);
+        previous = Some((condition, head));
         let position = *positions.entry(head).or_insert_with(|| {
             let (cause, severity) = (&conditions[head], condition.severity());
             findings.push(Finding { cause, consequences: Vec::new(), severity });
@@ -66,7 +82,7 @@ impl Finding<'_> {
     /// Formats the cause in full, followed by one line for each kind of consequence.
     pub(super) fn text(&self, colour: Colour) -> String {
         let mut text = marked(self.cause, self.severity, colour);
-        for alike in self.consequences.chunk_by(|a, b| a.reason == b.reason) {
+        for alike in self.consequences.chunk_by(|a, b| a.reason == b.reason && !is_count(b)) {
             let [first, ..] = alike else { continue };
             let named = abridge(alike.iter().map(|one| Escaped(&one.object)), LISTED_MAX);
             _ = write!(text, "       also    {named}");
@@ -184,6 +200,25 @@ mod tests {
             "also    n1, n2, n3, n4 and 994 more   [NEIGHBOR_UNRESOLVED]",
         ];
         assert_eq!(text(&peers(999)), expected);
+    }
+
+    #[test]
+    fn warnings_about_one_problem_are_one_finding() {
+        let warning = |object: &str, remedy: &str| Condition {
+            remedy: remedy.to_owned(),
+            ..condition(Severity::Info, "CONFIG_WARNING", object, "")
+        };
+        let unused = (1..=5).map(|n| warning(&format!("bridges/b{n}"), "add a port"));
+        let all: Vec<_> = unused
+            .chain([warning("bridges", "list them"), warning("trunks/t", "bind it")])
+            .collect();
+
+        assert_eq!(findings(&all).len(), 2);
+        let expected = [
+            "also    bridges/b2, bridges/b3, bridges/b4, bridges/b5   [CONFIG_WARNING]",
+            "also    bridges: about bridges   [CONFIG_WARNING]",
+        ];
+        assert_eq!(text(&all)[3..5], expected);
     }
 
     #[test]

@@ -138,13 +138,17 @@ fn text(findings: &[Finding], colour: Colour) -> String {
     let count =
         |word: &str| findings.iter().filter(|f| f.severity.eq_ignore_ascii_case(word)).count();
     let (failed, warned) = (count("fail"), count("warn"));
-    _ = match (failed, warned) {
-        (0, 0) => writeln!(text, "this host can run the daemon"),
-        (0, _) => writeln!(text, "this host can run the daemon; {warned} to improve"),
-        (_, _) => writeln!(
-            text,
-            "the daemon cannot run as configured: {failed} to fix, {warned} to improve"
-        ),
+    let warnings = match warned {
+        0 => String::new(),
+        1 => ", with 1 warning".to_owned(),
+        _ => format!(", with {warned} warnings"),
+    };
+    _ = match failed {
+        0 => writeln!(text, "this host can run the daemon{warnings}"),
+        1 => writeln!(text, "the daemon cannot run as configured: 1 check failed{warnings}"),
+        _ => {
+            writeln!(text, "the daemon cannot run as configured: {failed} checks failed{warnings}")
+        }
     };
     text
 }

@@ -140,7 +140,15 @@ fn ports(ports: &[Port], wide: bool) -> Table {
         "MACS",
     ];
     if wide {
-        headings.extend(["LINK", "MTU", "RX BYTES", "TX BYTES", "DROP RATE", "FORWARDS"]);
+        headings.extend([
+            "LINK",
+            "MTU",
+            "RX BYTES",
+            "TX BYTES",
+            "DROP RATE",
+            "FORWARDS",
+            "DESCRIPTION",
+        ]);
     }
     let mut table = Table::new(&headings).right(&[5, 6, 7, 8, 9, 10, 12, 13, 14, 15]).optional(&[
         "ROLE",
@@ -172,6 +180,7 @@ fn ports(ports: &[Port], wide: bool) -> Table {
                 tx_octets.to_string(),
                 rate(rates.dropped),
                 vid_ranges(&port.forwarding_vids),
+                port.description.clone(),
             ]);
         }
         table.row(cells);

@@ -13,8 +13,8 @@ pub(super) const fn error(reason: ErrorReason) -> Option<(&'static str, &'static
             "Correct the field that the message names.",
         ),
         ErrorReason::SiteInvalid => (
-            "The site document contains mistakes. Nothing was changed.",
-            "Run `sluice check -f FILE` to see each mistake and where it is.",
+            "The document has mistakes, or the change would make the site invalid. Nothing was changed.",
+            "Correct the objects that the message names. For a document, `sluice check -f FILE` shows each mistake and where it is.",
         ),
         ErrorReason::RevisionMismatch => (
             "The site is not at the expected revision: somebody changed it meanwhile.",
@@ -26,18 +26,19 @@ pub(super) const fn error(reason: ErrorReason) -> Option<(&'static str, &'static
         ),
         ErrorReason::SiteFileMissing => (
             "There is no site file to read.",
-            "Create the file that `site` in the node file names, or use `sluice apply`.",
+            "Create the file that `site` in the node file names, or use `sluice apply`. A witness has none: ask a gateway.",
         ),
         ErrorReason::RequestIdReused => (
             "The request id was used for another request, or for one that was refused.",
             "Leave `--request-id` out, or choose a new one for each change.",
         ),
-        ErrorReason::ResourceNotFound => {
-            ("The object does not exist.", "See what exists with `sluice get KIND`.")
-        }
+        ErrorReason::ResourceNotFound => (
+            "The object, member or token does not exist.",
+            "See what exists with `sluice get KIND`, or for members with `sluice cluster status`.",
+        ),
         ErrorReason::NotInThisRelease => (
-            "A host runs a release that lacks the method, or the log version that the cluster uses.",
-            "Upgrade the host that the message names, or check the name of the method.",
+            "A host runs a release that lacks the method, or the log version that the cluster uses; or the request is compressed.",
+            "Upgrade the host that the message names, check the name of the method, or turn off compression in the client.",
         ),
         ErrorReason::LimitExceeded => (
             "The request exceeds a limit of this host.",
@@ -52,12 +53,13 @@ pub(super) const fn error(reason: ErrorReason) -> Option<(&'static str, &'static
             "Make the `state` folder of the node file writable for the daemon.",
         ),
         ErrorReason::StorageFailed => (
-            "The site file, or the file of added interfaces, could not be read or written.",
+            "A file of this host, such as the site file, a key or the list of added interfaces, could not be read or written.",
             "See the message and the daemon's log: `journalctl -u sluiced`.",
         ),
-        ErrorReason::Stopping => {
-            ("The daemon is stopping and takes no more requests.", "Start it again, then repeat.")
-        }
+        ErrorReason::Stopping => (
+            "The daemon is stopping, or its queue of requests is full.",
+            "Repeat in a moment. If the daemon has stopped, start it again first.",
+        ),
         ErrorReason::NoLeader => (
             "There is no leader: a majority of the voters cannot be reached. Nothing was changed; forwarding goes on.",
             "See `sluice cluster status`: start the members that are missing, or repair the network, then repeat.",
@@ -67,7 +69,7 @@ pub(super) const fn error(reason: ErrorReason) -> Option<(&'static str, &'static
             "Ask another member with `--endpoints`, or fix what the condition names.",
         ),
         ErrorReason::OutcomeUnknown => (
-            "No answer came in time: the change may or may not have been made.",
+            "No answer came in time: the change may or may not have been made, unless the message says that nothing was changed.",
             "Repeat it with the same request id (`--request-id`), so that the change is made exactly once.",
         ),
         ErrorReason::EtagMismatch => (
@@ -120,7 +122,7 @@ pub(super) const fn error(reason: ErrorReason) -> Option<(&'static str, &'static
         ),
         ErrorReason::NoOtherWay => (
             "This host has a VLAN that no other gateway could forward.",
-            "Do what the message says. `sluice drain NAME --force` accepts that these VLANs stop.",
+            "First bring up another gateway for these VLANs: the message says what is missing. `sluice drain NAME --force` accepts that these VLANs stop.",
         ),
         ErrorReason::RotationRefused => (
             "The CA rotation is not at a point where this step is possible.",
@@ -136,7 +138,7 @@ pub(super) const fn error(reason: ErrorReason) -> Option<(&'static str, &'static
         ),
         ErrorReason::InterfaceNotAllowed => (
             "The interface names a socket, file or device that may not be named through the API.",
-            "Do what the message says. docs/operate/interfaces.md lists who may name what.",
+            "Allow it under `allow` in the node file, or define the interface there, and run `sluice interface reload`. docs/operate/interfaces.md lists who may name what.",
         ),
         ErrorReason::NodeFileInvalid => (
             "The node file cannot be read, has mistakes, or looks empty or cut off. Nothing was changed.",
@@ -150,9 +152,10 @@ pub(super) const fn error(reason: ErrorReason) -> Option<(&'static str, &'static
             "The member does not vote, so it cannot lead.",
             "See `sluice cluster status` for the voters.",
         ),
-        ErrorReason::NotInitialised => {
-            ("The cluster has no certificates yet.", "Create them with `sluice cluster init`.")
-        }
+        ErrorReason::NotInitialised => (
+            "The cluster has no certificates yet, or this host does not hold the keys of its CAs.",
+            "Create them with `sluice cluster init`. In a cluster that has them, ask a member that the message names.",
+        ),
         ErrorReason::NoPeerAddress => (
             "The node file does not say where other members reach this host.",
             "Add `[cluster]` with `listen = \"ADDRESS:7400\"` to it, and restart sluiced.",
@@ -207,7 +210,7 @@ pub(super) const fn consumed(reason: PuntReason) -> &'static str {
             "A BFD control packet of a tunnel peer: `sluice tunnels` shows the session."
         }
         PuntReason::LoopProbe => {
-            "A loop detection probe, of which every port gets a few per second, or a trunk probe. It is never forwarded."
+            "A loop detection probe, which every access port and every VLAN of a trunk sends twice a second, up to 256 a second from one host; or a trunk probe. It is never forwarded."
         }
         PuntReason::Fragment => {
             "A fragment of a tunnel packet, kept for reassembly. The fragment that completes the packet counts as the packet."

@@ -337,6 +337,7 @@ pub(crate) fn ports() -> Vec<Port> {
         Port {
             clear_time: None,
             name: "trunks/trunk0".to_owned(),
+            description: "to leaf 1".to_owned(),
             role: port::Role::Trunk.into(),
             state: port::State::Forwarding.into(),
             bridge: "gw".to_owned(),

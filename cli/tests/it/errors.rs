@@ -270,8 +270,8 @@ fn unreadable_document_error_states_the_cause() {
     let binary = binary.display().to_string();
     for command in ["apply", "diff", "check"] {
         for (file, code, part) in [
-            ("/nonexistent/site.yaml", 3, "check the path given with -f"),
-            ("/", 1, "a site is one document"),
+            ("/nonexistent/site.yaml", 3, "check the path"),
+            ("/", 1, "name a file in it"),
             (binary.as_str(), 5, "line 1 is not valid UTF-8 (at byte 7)"),
             ("/dev/zero", 5, "is longer than 32.0 MiB"),
         ] {
@@ -280,4 +280,14 @@ fn unreadable_document_error_states_the_cause() {
             assert!(outcome.stderr.contains(part), "{part} in {}", outcome.stderr);
         }
     }
+}
+
+#[test]
+fn check_of_a_node_file_names_the_command_for_it() {
+    let daemon = Daemon::start(Mode::Healthy);
+
+    let outcome = daemon.run_with(&["check", "-f", "-"], "name = \"gw-a\"\n[interfaces.eth1]\n");
+
+    assert_eq!(outcome.code, 5);
+    assert!(outcome.stderr.contains("`sluice check --host --config FILE`"), "{}", outcome.stderr);
 }

@@ -222,7 +222,7 @@ impl Thread {
             Command::Member(command) => {
                 if let member::Order::Drill(gateway) = &command {
                     let gateway = gateway.as_ref().map(tracing::field::display);
-                    tracing::warn!(gateway, "this host fails on purpose");
+                    tracing::warn!(gateway, "fail-over drill: this host simulates a failure");
                 }
                 self.handle(*now, Event::Order(command));
             }

@@ -205,14 +205,14 @@ fn opener(
 
 /// Returns notes on what limits the performance of this setup.
 fn setup_notes(plan: &Plan) -> Vec<String> {
-    let mut notes = Vec::new();
-    if plan.memory.pages == Pages::Ordinary {
-        notes.push("no hugepages: functional, not a performance set-up".to_owned());
-    }
-    if plan.workers.iter().any(|worker| worker.share == Share::Shared) {
-        notes.push("workers share their CPUs: functional, not a performance set-up".to_owned());
-    }
-    notes
+    let is_shared = plan.workers.iter().any(|worker| worker.share == Share::Shared);
+    let limits = match (plan.memory.pages == Pages::Ordinary, is_shared) {
+        (true, true) => "no hugepages, and workers share their CPUs",
+        (true, false) => "no hugepages",
+        (false, true) => "workers share their CPUs",
+        (false, false) => return Vec::new(),
+    };
+    vec![format!("{limits}: throughput is limited")]
 }
 
 /// Tries once to open each interface. The control thread keeps trying those that fail.

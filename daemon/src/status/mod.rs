@@ -320,6 +320,12 @@ fn remedy(note: &Note, site: &SiteView) -> Option<&'static str> {
         Note::UnderlayWaiting { interface, .. } if site.topology.lags.contains_key(interface) => {
             Some("A LAG has this name: write `lag` in place of `interface` on the underlay link.")
         }
+        Note::KernelMissing { .. } => Some(
+            "Add an interface of kind tap (`sluice interface add`), or correct `kernel` on the underlay link.",
+        ),
+        Note::TooNarrowForIpv6 { .. } => {
+            Some("Raise the MTU of the underlay: IPv6 end hosts cannot lower theirs any further.")
+        }
         Note::MirrorWaiting { .. } => {
             Some("Add the interface (`sluice interface add`), or correct or remove `mirrorTo`.")
         }
@@ -366,7 +372,8 @@ fn drops(site: &SiteView, observed: &Observed, scope: Scope, list: &mut Vec<Cond
     }
     for ((condition, object), (reason, rate)) in worst {
         let message = format!("{rate:.1} frames/s are dropped as {reason}: {}", reason.meaning());
-        list.push(Condition::new(condition, object, message));
+        let remedy = format!("{} `sluice drops {reason}` shows a sample frame.", reason.remedy());
+        list.push(Condition { remedy: Some(remedy), ..Condition::new(condition, object, message) });
     }
 }
 

@@ -10,6 +10,7 @@ const EXAMINED: usize = 100;
 const LONGEST_VALUE: usize = 120;
 /// The TOML library's nesting limit.
 const DEPTH_MAX: usize = 80;
+const NO_BREAK_SPACE: char = '\u{a0}';
 
 /// Adds the library's `errors` about `text` to `reader`.
 pub(super) fn report(reader: &Reader<'_>, text: &str, errors: &[toml::de::Error]) {
@@ -18,6 +19,18 @@ pub(super) fn report(reader: &Reader<'_>, text: &str, errors: &[toml::de::Error]
         (deep_key(text), format!("values are nested more than {DEPTH_MAX} deep"));
     for (number, error) in errors.iter().enumerate() {
         let span = error.span().or_else(|| deep_key.clone()).unwrap_or(0..0);
+        if number < EXAMINED
+            && let Some(at) = no_break_space(text, span.start)
+        {
+            if last.replace(at) != Some(at) {
+                reader.error(
+                    at..at + NO_BREAK_SPACE.len_utf8(),
+                    "this is a no-break space (U+00A0), which TOML does not treat as a space",
+                    "replace each with an ordinary space; they come from web pages and word processors",
+                );
+            }
+            continue;
+        }
         // Report missing quotes instead of the TOML parser's message, which calls an unquoted `tap` a misspelt `true`,
         // and a PCI address a bad time of day.
         if number < EXAMINED
@@ -37,6 +50,22 @@ pub(super) fn report(reader: &Reader<'_>, text: &str, errors: &[toml::de::Error]
         let help = "the file is TOML: sections in brackets, and lines of key = value";
         reader.error(span, message, help);
     }
+}
+
+/// Finds a no-break space outside strings and comments in the line of byte `at`.
+fn no_break_space(text: &str, at: usize) -> Option<usize> {
+    let start = text.get(..at)?.rfind('\n').map_or(0, |end| end + 1);
+    let mut quote = None;
+    for (offset, c) in text[start..].lines().next()?.char_indices() {
+        match (quote, c) {
+            (Some(open), _) => quote = Some(open).filter(|open| *open != c),
+            (None, '"' | '\'') => quote = Some(c),
+            (None, '#') => break,
+            (None, NO_BREAK_SPACE) => return Some(start + offset),
+            (None, _) => {}
+        }
+    }
+    None
 }
 
 /// Finds the first dotted key with too many parts, for which the library reports no location.

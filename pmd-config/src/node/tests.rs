@@ -555,6 +555,14 @@ fn unquoted_string_error_suggests_quotes() {
 }
 
 #[test]
+fn no_break_space_is_named() {
+    for text in ["name =\u{a0}\"a\"", "name\u{a0}= \"a\"", "\u{a0}name = \"a\""] {
+        assert!(errors(text).to_string().contains("no-break space"), "{text}");
+    }
+    assert!(!errors("name = \"a\u{a0}\" b").to_string().contains("no-break space"));
+}
+
+#[test]
 fn toml_syntax_error_reports_its_line() {
     let errors = errors("name = \"gw-a\"\ncores = \n");
     let error = errors.iter().next().unwrap();

@@ -61,7 +61,7 @@ pub enum Note {
     #[error(
         "gatewayBridges/{gateway_bridge} forwards only on hosts/{host} in mode stp-transparent; \
          {others} stand by but cannot take over, because the cluster has fewer than three \
-         arbiters: add a witness, or put the trunks on one host{}",
+         arbiters: join the missing gateway or a witness, or put the trunks on one host{}",
         unless_none(.host, .left_out)
     )]
     TreeOnOneHost {

@@ -366,9 +366,12 @@ impl View<'_> {
         let forwards_only = member_role_number(MemberRole::Host);
         let mut out = members.iter().filter(|member| !member.voter && member.role != forwards_only);
         let member = out.next().filter(|_| self.status.leader.is_some())?;
+        let witness = member_role_number(MemberRole::Witness);
+        let has_witness = members.iter().any(|member| member.role == witness);
+        let wanted = if has_witness { "a gateway" } else { "a witness or a gateway" };
         Some(format!(
             "{} does not vote, because an even number of voters tolerates no more failures than \
-             one voter fewer: add a witness or a gateway",
+             one voter fewer: add {wanted}",
             member.name
         ))
     }

@@ -140,8 +140,7 @@ pub(super) async fn drill(
     let member = member(backend, &state, &host)?;
     let carried = state.unreachable_without(&member.name, |host| *host == member.name);
     if !has_arbiters(&state) && !carried.is_empty() {
-        let remedy =
-            "a drill needs three arbiters: add a witness (`sluice cluster token --join witness`)";
+        let remedy = "a drill needs three arbiters: join the missing gateway or a witness (`sluice cluster token`)";
         return Err(refusal(&member, "no host would forward", &carried, remedy));
     }
     check_redundancy(backend, &state, (&member, "")).await?;

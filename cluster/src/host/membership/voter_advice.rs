@@ -14,7 +14,7 @@ pub(crate) fn after_join(members: &Members, voters: &BTreeSet<NodeId>, me: NodeI
     match member.role {
         MemberRole::Host => Vec::new(),
         MemberRole::Gateway | MemberRole::Witness => {
-            vec![non_voter_note(member, eligible(members).count())]
+            vec![non_voter_note(member, members)]
         }
     }
 }
@@ -34,11 +34,10 @@ pub(crate) fn after_removal(members: &Members, voters: &BTreeSet<NodeId>) -> Vec
             count / 2 + 1
         )),
     }
-    let eligible_count = eligible(members).count();
     notes.extend(
         eligible(members)
             .filter(|member| !voters.contains(&member.id))
-            .map(|member| non_voter_note(member, eligible_count)),
+            .map(|member| non_voter_note(member, members)),
     );
     notes
 }
@@ -47,12 +46,13 @@ fn eligible(members: &Members) -> impl Iterator<Item = &Member> {
     members.iter().filter(|member| member.role != MemberRole::Host)
 }
 
-fn non_voter_note(member: &Member, eligible: usize) -> String {
-    let name = &member.name;
-    if eligible == 2 && member.role == MemberRole::Witness {
+fn non_voter_note(member: &Member, members: &Members) -> String {
+    let (name, eligible) = (&member.name, eligible(members).count());
+    if eligible == 2 && members.iter().any(|one| one.role == MemberRole::Witness) {
         return format!(
             "{name} follows and does not vote: with two voters, every change would need both. Join \
-             a second gateway: `sluice cluster token --join gateway`"
+             a second gateway: `sluice cluster token --join gateway` on a member, then `sluice \
+             cluster join TOKEN` on the new gateway"
         );
     }
     if eligible == 2 {
@@ -102,6 +102,16 @@ mod tests {
 
         assert!(notes[0].contains("sluice cluster token --join witness"), "{notes:?}");
         assert!(after_join(&two, &ids(&[1]), NodeId(1)).is_empty());
+    }
+
+    #[test]
+    fn gateway_and_witness_get_advice_to_join_a_gateway_whichever_votes() {
+        let two = members(&[MemberRole::Gateway, MemberRole::Witness]);
+        for voter in [1, 2] {
+            let notes = after_removal(&two, &ids(&[voter]));
+
+            assert!(notes[1].contains("--join gateway") && !notes[1].contains("witness"));
+        }
     }
 
     #[test]

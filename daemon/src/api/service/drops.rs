@@ -1,5 +1,7 @@
 //! Lists drop counts by port and reason, each with a sample frame.
 
+mod remedy;
+
 use std::cmp::Reverse;
 
 use bridge_model::catalog::reason::{DropReason, Severity};
@@ -134,6 +136,10 @@ pub(super) fn drops(
                 continue;
             }
             let mut line = drop_line(shared, &observed, (slot, reason));
+            let sample = observed.samples.get(slot, reason).map(|(_, sample)| sample);
+            let specific =
+                sample.and_then(|it| remedy::of_sample(&site.topology, &site.view.host, it));
+            line.remedy = specific.unwrap_or(line.remedy);
             line.port.clone_from(&name);
             line.frames = frames;
             if let (DropReason::VlanUnknown, Owner::Port(trunk)) = (reason, owner) {

@@ -108,6 +108,7 @@ fn port(
     let counted = slot.map_or_else(PortSnapshot::default, |slot| total.port(slot));
     let mac_entries = slot.map_or(0, |slot| shared.learning.lock().learner.learned_by_port(slot));
     let rates = rates(&shared.observed.lock(), slot);
+    let metadata = site.topology.metadata.get(&view.object());
     v1::Port {
         name: view.object().to_string(),
         role: role.into(),
@@ -128,6 +129,7 @@ fn port(
         forwarding_vids: resource::ranges(&view.forwarding),
         rates: Some(rates),
         clear_time: clear_time(shared, slot),
+        description: metadata.map(|it| it.description.clone()).unwrap_or_default(),
     }
 }
 

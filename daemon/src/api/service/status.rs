@@ -49,6 +49,18 @@ fn rates(observed: &Observed) -> v1::Rates {
     }
 }
 
+/// Explains the rates of a quiet host, which are mostly its own probes. Says nothing where data dominates.
+fn control_note(observed: &Observed) -> Option<String> {
+    let rate = |of: fn(&fwd::counters::Accounting) -> u64| {
+        observed.window.per_second(|reading: &Reading| of(&reading.total.accounting()))
+    };
+    let (received, sent) = (rate(|a| a.consumed), rate(|a| a.originated));
+    let control = received + sent;
+    (control >= 100.0 && control * 2.0 >= rate(|a| a.received + a.sent)).then(|| {
+        format!("loop probes and other control frames are {received:.0}/s of RX, {sent:.0}/s of TX")
+    })
+}
+
 fn worker(
     (at, view): (usize, &WorkerView),
     interfaces: &Interfaces,
@@ -151,7 +163,7 @@ pub(super) fn status(shared: &Shared) -> v1::Status {
         vlan_link_count: count(site.topology.vlan_links.len()),
         node_file: shared.host.node_file.clone(),
         site_file: shared.host.site_file.clone(),
-        notes: shared.host.notes.clone(),
+        notes: shared.host.notes.iter().cloned().chain(control_note(&observed)).collect(),
         rates: Some(rates(&observed)),
         peers: peers(shared, &site),
         underlay_links: underlay_links(&site),
