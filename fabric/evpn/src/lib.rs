@@ -18,9 +18,11 @@ pub use driver::{remove_mirror, run};
 /// Feeds `bytes` to every parser of this crate, and counts the items that parse. For fuzzing.
 #[doc(hidden)]
 pub fn parse_all(bytes: &[u8]) -> usize {
+    let mut next_hops = netlink::decode::NextHops::default();
+    netlink::decode::messages(bytes).for_each(|message| next_hops.add(message.payload()));
     let is_understood = |(kind, payload)| {
         netlink::decode::notice(kind, payload).is_some()
-            || netlink::decode::route(payload).is_some()
+            || netlink::decode::route(payload, &next_hops).is_some()
     };
     let messages = netlink::decode::messages(bytes);
     messages.filter(|message| is_understood((message.message_type(), message.payload()))).count()

@@ -1,5 +1,6 @@
 //! Parses rtnetlink messages. Malformed or irrelevant ones yield `None`.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use bridge_model::types::MacAddr;
@@ -31,7 +32,9 @@ pub(crate) fn notice(kind: u16, payload: &[u8]) -> Option<Notice> {
         libc::RTM_DELADDR => Some(anycast(payload).map_or(Notice::Routing, Notice::Deleted)),
         uapi::RTM_NEWNEXTHOP => Some(next_hop(payload).map_or(Notice::Routing, Notice::New)),
         uapi::RTM_DELNEXTHOP => Some(next_hop(payload).map_or(Notice::Routing, Notice::Deleted)),
-        libc::RTM_NEWROUTE | libc::RTM_DELROUTE => route(payload).map(|_| Notice::Routing),
+        libc::RTM_NEWROUTE | libc::RTM_DELROUTE => {
+            route(payload, &NextHops::default()).map(|_| Notice::Routing)
+        }
         _ => None,
     }
 }
@@ -135,13 +138,43 @@ fn next_hop(payload: &[u8]) -> Option<Object> {
     let next_hop = if let Some(vtep) = attributes.address(uapi::NHA_GATEWAY) {
         FdbNextHop::Vtep(vtep)
     } else {
-        let members = attributes.get(uapi::NHA_GROUP)?.chunks(uapi::NEXTHOP_GRP_LEN);
-        FdbNextHop::Group(members.filter_map(|member| number_at(member, 0)).collect())
+        FdbNextHop::Group(group_members(attributes)?)
     };
     Some(Object::NextHop(attributes.number(uapi::NHA_ID)?, next_hop))
 }
 
-pub(crate) fn route(payload: &[u8]) -> Option<Route> {
+fn group_members(attributes: Attributes<'_>) -> Option<Vec<u32>> {
+    let members = attributes.get(uapi::NHA_GROUP)?.chunks(uapi::NEXTHOP_GRP_LEN);
+    Some(members.filter_map(|member| number_at(member, 0)).collect())
+}
+
+/// The kernel's next-hop objects, by ID. With `net.ipv4.nexthop_compat_mode=0`, a route has only such an ID.
+#[derive(Debug, Default)]
+pub(crate) struct NextHops {
+    routers: BTreeMap<u32, (IfIndex, IpAddr)>,
+    groups: BTreeMap<u32, Vec<u32>>,
+}
+
+impl NextHops {
+    /// Adds the object of an `RTM_NEWNEXTHOP` message, if it is a router or a group.
+    pub(crate) fn add(&mut self, payload: &[u8]) {
+        let Some((_, attributes)) = Attributes::after_header::<{ uapi::NHMSG_LEN }>(payload) else {
+            return;
+        };
+        let id = attributes.number(uapi::NHA_ID);
+        let router = attributes.number(uapi::NHA_OIF).zip(attributes.address(uapi::NHA_GATEWAY));
+        self.routers.extend(id.zip(router));
+        self.groups.extend(id.zip(group_members(attributes)));
+    }
+
+    fn resolve(&self, id: u32) -> Vec<(IfIndex, IpAddr)> {
+        let single = [id];
+        let members = self.groups.get(&id).map_or(single.as_slice(), Vec::as_slice);
+        members.iter().filter_map(|member| self.routers.get(member)).copied().collect()
+    }
+}
+
+pub(crate) fn route(payload: &[u8], next_hops: &NextHops) -> Option<Route> {
     let (header @ [family, prefix_len, source_len, _, table, protocol, ..], attributes) =
         Attributes::after_header::<{ uapi::RTMSG_LEN }>(payload)?;
     let is_learned =
@@ -155,13 +188,17 @@ pub(crate) fn route(payload: &[u8]) -> Option<Route> {
         uapi::AF_INET6 => Ipv6Addr::UNSPECIFIED.into(),
         _ => return None,
     };
+    let via = if let Some(paths) = attributes.get(libc::RTA_MULTIPATH) {
+        multipath(paths)?
+    } else if let Some(path) = attributes.number(libc::RTA_OIF).zip(router(attributes)) {
+        vec![path]
+    } else {
+        attributes.number(uapi::RTA_NH_ID).map(|id| next_hops.resolve(id)).unwrap_or_default()
+    };
     Some(Route {
         to: IpNet::new(attributes.address(libc::RTA_DST).unwrap_or(default), prefix_len).ok()?,
         metric: attributes.number(libc::RTA_PRIORITY).unwrap_or(0),
-        via: match attributes.get(libc::RTA_MULTIPATH) {
-            Some(paths) => multipath(paths)?,
-            None => attributes.number(libc::RTA_OIF).zip(router(attributes)).into_iter().collect(),
-        },
+        via,
     })
 }
 

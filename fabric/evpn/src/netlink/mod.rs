@@ -152,9 +152,12 @@ impl Client {
     }
 
     pub(crate) fn routes(&mut self) -> io::Result<Vec<Route>> {
+        let mut next_hops = decode::NextHops::default();
+        let request = encode::dump(uapi::RTM_GETNEXTHOP, uapi::AF_UNSPEC, uapi::NHMSG_LEN);
+        self.dump(&request, |_, payload| next_hops.add(payload))?;
         let mut routes = Vec::new();
         let request = encode::dump(libc::RTM_GETROUTE, uapi::AF_UNSPEC, uapi::RTMSG_LEN);
-        self.dump(&request, |_, payload| routes.extend(decode::route(payload)))?;
+        self.dump(&request, |_, payload| routes.extend(decode::route(payload, &next_hops)))?;
         Ok(routes)
     }
 
@@ -185,5 +188,42 @@ fn is_harmless(request: Request, errno: Errno) -> bool {
         // A kernel without IPv6 rejects the IPv6 setting, which is then unnecessary.
         Errno::EAFNOSUPPORT => matches!(request, Request::Enable(..)),
         _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::IpAddr;
+    use std::process::Command;
+
+    use nix::sched::{CloneFlags, unshare};
+
+    use super::Client;
+
+    #[test]
+    fn routes_over_next_hop_objects_are_read_with_and_without_compat_mode() {
+        unshare(CloneFlags::CLONE_NEWNET).expect("tests of the kernel's tables run as root");
+        for command in [
+            "link add name v0 index 7 type veth peer name v1",
+            "link set lo up",
+            "link set v0 up",
+            "link set v1 up",
+            "nexthop add id 1 via 192.0.2.2 dev v0 onlink",
+            "nexthop add id 2 via fe80::2 dev v0",
+            "nexthop add id 3 group 1/2",
+            "route add 198.51.100.0/24 nhid 3 proto bgp",
+            "route add 2001:db8::/32 nhid 2 proto bgp",
+        ] {
+            let status = Command::new("ip").args(command.split(' ')).status().unwrap();
+            assert!(status.success(), "{command}");
+        }
+        let [ipv4, ipv6] =
+            ["192.0.2.2", "fe80::2"].map(|router| (7_u32, router.parse::<IpAddr>().unwrap()));
+        for mode in ["1", "0"] {
+            std::fs::write("/proc/sys/net/ipv4/nexthop_compat_mode", mode).unwrap();
+            let routes = Client::open().unwrap().routes().unwrap();
+            let paths: Vec<_> = routes.into_iter().map(|route| route.via).collect();
+            assert_eq!(paths, [vec![ipv4, ipv6], vec![ipv6]], "{mode}");
+        }
     }
 }

@@ -37,10 +37,12 @@ pub(super) const RTM_GETNEXTHOP: u16 = 106;
 pub(super) const RTNLGRP_NEXTHOP: u32 = 32;
 pub(super) const NHA_ID: u16 = 1;
 pub(super) const NHA_GROUP: u16 = 2;
+pub(super) const NHA_OIF: u16 = 5;
 pub(super) const NHA_GATEWAY: u16 = 6;
 pub(super) const NHA_FDB: u16 = 11;
 
 pub(super) const RTA_VIA: u16 = 18;
+pub(super) const RTA_NH_ID: u16 = 30;
 pub(super) const RTM_F_CLONED: u32 = 0x200;
 pub(super) const RTNH_F_DEAD: u8 = 1;
 pub(super) const RTPROT_RA: u8 = 9;
