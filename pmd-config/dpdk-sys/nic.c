@@ -96,6 +96,16 @@ sluice_link_is_up(uint16_t port, uint32_t *speed)
 	return true;
 }
 
+bool
+sluice_has_libarchive(void)
+{
+#ifdef RTE_HAS_LIBARCHIVE
+	return true;
+#else
+	return false;
+#endif
+}
+
 int
 sluice_first_port_of(const char *address)
 {

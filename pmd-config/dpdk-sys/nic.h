@@ -27,6 +27,9 @@ void sluice_flow_flush(uint16_t port);
 /* rte_eth_link_get_nowait: whether the link is up, and its speed in Mbit/s or 0. */
 bool sluice_link_is_up(uint16_t port, uint32_t *speed);
 
+/* Whether DPDK was built with libarchive, through which it reads compressed firmware. */
+bool sluice_has_libarchive(void);
+
 /* The first port of a PCI device, whatever its driver has named it; negative if it has none. */
 int sluice_first_port_of(const char *address);
 

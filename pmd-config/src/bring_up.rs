@@ -340,7 +340,7 @@ fn start_device(
     let named = |source| BringUpError::Device { interface: interface.name.clone(), source };
     let claim = match &interface.device {
         PlannedDevice::AfPacket { interface: kernel }
-        | PlannedDevice::AfXdp { interface: kernel } => {
+        | PlannedDevice::AfXdp { interface: kernel, .. } => {
             Some(Claim::take(kernel).map_err(|source| BringUpError::Claim {
                 interface: interface.name.clone(),
                 source,
@@ -374,7 +374,7 @@ fn save_settings(interface: &PlannedInterface, records: &Path) -> Option<SavedIn
         PlannedDevice::AfPacket { interface } => {
             SavedInterface::save(interface, Use::AfPacket { mtu }, records)
         }
-        PlannedDevice::AfXdp { interface } => {
+        PlannedDevice::AfXdp { interface, .. } => {
             SavedInterface::save(interface, Use::AfXdp { mtu }, records)
         }
         PlannedDevice::Tap { interface } => {
@@ -396,7 +396,7 @@ fn device_spec(interface: &PlannedInterface, index: usize) -> Result<DeviceSpec,
     match &interface.device {
         PlannedDevice::Pci(nic) => DeviceSpec::pci(&nic.address.to_string(), &interface.nic),
         PlannedDevice::AfPacket { interface } => DeviceSpec::af_packet(interface),
-        PlannedDevice::AfXdp { interface } => DeviceSpec::af_xdp(interface),
+        PlannedDevice::AfXdp { interface, mode } => DeviceSpec::af_xdp(interface, *mode),
         PlannedDevice::Tap { interface } => DeviceSpec::tap(&name, interface, MacSource::Random),
         PlannedDevice::Memif { socket, id, zero_copy: true, .. } => {
             DeviceSpec::memif_zero_copy(&name, socket, *id)
@@ -404,13 +404,14 @@ fn device_spec(interface: &PlannedInterface, index: usize) -> Result<DeviceSpec,
         PlannedDevice::Memif { role: side, socket, id, zero_copy: false } => {
             DeviceSpec::memif(&name, socket, *id, role(*side), mtu)
         }
-        PlannedDevice::VhostUser { role: side, socket, access, tso } => {
+        PlannedDevice::VhostUser { role: side, socket, access, tso, legacy_offloads } => {
             DeviceSpec::vhost_user(rte_rs::VhostSpec {
                 number: u16::try_from(index).unwrap_or(u16::MAX),
                 socket: socket.clone(),
                 role: role(*side),
                 access: access.clone(),
                 tso: *tso,
+                legacy_offloads: *legacy_offloads,
             })
         }
         PlannedDevice::VirtioUser { socket } => {

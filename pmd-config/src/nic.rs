@@ -3,7 +3,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::probe::{Capability, Host, PciDevice};
+use crate::node::PciAddress;
+use crate::probe::{Capability, Host, PciDevice, PciId};
 
 /// Bifurcated kernel drivers, which DPDK works alongside, and the extra modules that each needs.
 const BIFURCATED: [(&str, [&str; 2]); 3] = [
@@ -49,6 +50,7 @@ const REPLACEABLE: [&str; 30] = [
 /// Drivers that do no DMA themselves, so vfio accepts them in an IOMMU group.
 const HARMLESS_IN_GROUP: [&str; 2] = ["vfio-pci", "pci-stub"];
 
+pub(crate) const INTEL: u16 = 0x8086;
 const MELLANOX: u16 = 0x15b3;
 
 pub(crate) const ENABLE_IOMMU: &str = "enable VT-d or AMD-Vi in the firmware, and add intel_iommu=on iommu=pt to the kernel's command line";
@@ -119,6 +121,11 @@ impl Binding {
     }
 }
 
+/// The name of the systemd unit with which `sluice host setup` binds a NIC.
+pub(crate) fn bind_unit(address: PciAddress) -> String {
+    format!("sluice-bind-{address}.service")
+}
+
 /// How DPDK accesses a NIC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Access {
@@ -176,12 +183,23 @@ pub(crate) fn access(host: &Host, device: &PciDevice) -> Result<Access, Obstacle
             let text = format!("{device} is a virtual function, which needs an IOMMU");
             return obstacle(text, ENABLE_IOMMU);
         }
+        _ if lacks_intx_masking(device.id) && !host.allows_no_iommu => {
+            let text =
+                format!("{device} needs an IOMMU: uio_pci_generic cannot bind Intel's 700 series");
+            return obstacle(text, ENABLE_IOMMU);
+        }
         _ => Binding::without_iommu(host),
     };
     if binding == Binding::Vfio {
         check_iommu_group(host, device)?;
     }
     Ok(Access::Bound(binding))
+}
+
+/// Whether the NIC is an Intel one that cannot mask its legacy interrupt (Linux's `quirk_broken_intx_masking`), which
+/// `uio_pci_generic` requires.
+const fn lacks_intx_masking(id: PciId) -> bool {
+    id.vendor == INTEL && matches!(id.device, 0x1572 | 0x1574 | 0x1580..=0x158b | 0x37d0..=0x37d2)
 }
 
 fn replaceable(device: &PciDevice, driver: &str) -> Result<(), Obstacle> {

@@ -163,7 +163,7 @@ impl Drop for SavedInterface {
 pub(crate) fn restore_after_crash(node: &NodeFile) -> Vec<PathBuf> {
     let is_named = |name: &str| {
         node.interfaces.iter().any(|one| {
-            matches!(&one.kind, Kind::AfPacket { interface } | Kind::AfXdp { interface } | Kind::Tap { interface } if interface == name)
+            matches!(&one.kind, Kind::AfPacket { interface } | Kind::AfXdp { interface, .. } | Kind::Tap { interface } if interface == name)
         })
     };
     let mut removed = Vec::new();

@@ -113,7 +113,7 @@ class Appliance:
 
     def diagnosis(self) -> str:
         done = self.vm.attempt("exec 2>&1; set +e; sluice status; sluice ports --interfaces; sluice drops; "
-                               "journalctl --boot --lines 40 --output cat --unit sluiced --unit 'sluice-*' --unit 'driverctl@*'")
+                               "journalctl --boot --lines 40 --output cat --unit sluiced --unit 'sluice-*'")
         return f"{done.stdout}{self.vm.console()}"
 
     def _sluice(self, command: str, stdin: str = "") -> None:

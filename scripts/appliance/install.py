@@ -1,7 +1,7 @@
 """From a bare host to forwarding, over a reboot, and back."""
 
 from .gateway import LONG_IDLE_SLEEP, NODE_FILE, PACKAGE_FOLDER, SLUICE, Appliance, Bench, site_of
-from .hardware import VIRTIO, Cable, Hardware, Nic
+from .hardware import Cable, Hardware, Nic
 from .lane import Lane
 
 _MANAGEMENT = "mgmt"
@@ -14,7 +14,7 @@ _STATE = "find /etc/sluice /var/lib/sluice /run/sluice-vm -type f | sort"
 
 def run(bench: Bench) -> None:
     lane = Lane(bench.lab, "igb", "igb")
-    management = Nic(_MANAGEMENT, VIRTIO, Cable.tap(bench.lab, bench.lab.namespace(_MANAGEMENT), _MANAGEMENT))
+    management = Nic(_MANAGEMENT, "igb", Cable.tap(bench.lab, bench.lab.namespace(_MANAGEMENT), _MANAGEMENT))
     gateway = Appliance(bench, Hardware([*lane.nics, management], has_iommu=True))
     vm = gateway.vm
     gateway.boot()
@@ -42,6 +42,7 @@ def run(bench: Bench) -> None:
     gateway.check("and the daemon came up at its first start, with nothing to report",
                   gateway.unit("NRestarts") == "0" and vm.attempt(f"{SLUICE} status").code == 0)
     gateway.check_accounting()
+    _management(gateway)
     _units(gateway)
     _reinstall_and_remove(gateway, lane, names)
     _undo(gateway, names, bare)
@@ -52,7 +53,7 @@ def _refusal(gateway: Appliance, management: str, bare: str) -> None:
     done = vm.attempt(f"{SLUICE} host setup --yes --nic {management}")
     gateway.check("`sluice host setup` refuses the NIC with the default route, and changes nothing",
                   done.code == 12 and "default route" in str(done) and vm.run(_HOST) == bare
-                  and vm.driver(_MANAGEMENT) == "virtio-pci", done)
+                  and vm.driver(_MANAGEMENT) == "igb", done)
 
 
 def _setup(gateway: Appliance, lane: Lane) -> None:
@@ -60,10 +61,21 @@ def _setup(gateway: Appliance, lane: Lane) -> None:
     done = vm.attempt(f"{SLUICE} host setup --yes")
     drivers = [vm.driver(nic) for nic in (lane.trunk, lane.access, _MANAGEMENT)]
     gateway.require("without options it binds the other two NICs to vfio-pci, and starts the daemon",
-                    done.code == 0 and drivers == ["vfio-pci", "vfio-pci", "virtio-pci"]
+                    done.code == 0 and drivers == ["vfio-pci", "vfio-pci", "igb"]
                     and gateway.unit("ActiveState") == "active", f"{done}{drivers}")
     again = gateway.json("host setup --dry-run")
     gateway.check("a second run has nothing to do", again["steps"] == [], again)
+
+
+def _management(gateway: Appliance) -> None:
+    vm = gateway.vm
+    gateway.check("the management NIC, which is of the same model, has stayed with the kernel", vm.driver(_MANAGEMENT) == "igb")
+    # The order of a boot is chance. vfio-pci accepts a NIC without an override only if it has been given the model's ID.
+    address = vm.hardware.address(_MANAGEMENT)
+    done = vm.attempt(f"cd /sys/bus/pci; echo {address} > drivers/igb/unbind; "
+                      f"if echo {address} > drivers/vfio-pci/bind; then echo taken; fi; echo {address} > drivers_probe; udevadm settle")
+    gateway.check("and vfio-pci does not take it even while it has no driver",
+                  "taken" not in done.stdout and vm.driver(_MANAGEMENT) == "igb", done)
 
 
 def _units(gateway: Appliance) -> None:

@@ -400,6 +400,10 @@ conditions! {
         meaning: "A NIC that carries a port, or is a LAG member, cannot be put into promiscuous mode.",
         effect: "The NIC may drop unicast frames for any MAC but its own, so end hosts behind Sluice cannot be reached. Broadcasts still arrive.",
         remedy: "For a virtual function, run `ip link set PF vf N trust on spoofchk off` on its host and restart sluiced. Otherwise use this NIC only for an underlay link without a LAG.";
+    LinkSettingIgnored = "LINK_SETTING_IGNORED", Warning,
+        meaning: "A NIC's link runs at another speed than the node file says, or it is down and the driver ignores `speed` or `autoneg`.",
+        effect: "The NIC runs without the setting. A link that needs it stays down.",
+        remedy: "Run `sluice check --host`, which names the key to change, and set the speed on the switch port.";
     MacTableFull = "MAC_TABLE_FULL", Warning,
         meaning: "The MAC table is at least 90% full.",
         effect: "The ports with the most MACs stop learning, and frames to unlearned MACs are flooded.",

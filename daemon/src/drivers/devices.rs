@@ -106,6 +106,9 @@ impl Opener {
                 shares_queues_with_data = nic.unprotected_text().as_deref().unwrap_or("nothing"),
                 "NIC is open"
             );
+            if let Some(ignored) = nic.ignored {
+                tracing::warn!(interface = %interface.name, "{ignored}: {}", ignored.remedy());
+            }
         }
         let mut started = Interface::started(interface.clone(), device);
         started.warning = check::shared_with_host(&self.node, host, interface);

@@ -13,6 +13,7 @@ use bridge_model::compile::{HostView, Link};
 use bridge_model::topology::{Topology, TrunkPort};
 use bridge_model::types::InterfaceId;
 use failover::Timing;
+use rte_rs::DeviceError;
 
 use crate::state::interfaces::Interfaces;
 
@@ -61,6 +62,7 @@ impl Transit {
     }
 }
 
+/// Returns whether the driver has carried out the change, with or without an effect on the link.
 fn set(interfaces: &Interfaces, id: InterfaceId, link: Link) -> bool {
     let Some(interface) = interfaces.get(id) else { return false };
     let done = interface.set_link(link);
@@ -70,7 +72,7 @@ fn set(interfaces: &Interfaces, id: InterfaceId, link: Link) -> bool {
             "cannot toggle the link of this trunk, so the switch may forward on it before spanning tree converges: set the switch port down and up once"
         );
     }
-    done.is_ok()
+    matches!(done, Ok(()) | Err(DeviceError::LinkStaysUp { .. }))
 }
 
 /// Returns the local interfaces that take part in transit, according to the site alone.

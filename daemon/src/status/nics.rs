@@ -22,7 +22,20 @@ pub(super) fn conditions(
             site,
             observed.window.per_second(damaged),
         ));
+        if let Some(message) = link_mismatch(&nic, interface.config.nic.speed, interface.is_up()) {
+            let object = format!("interfaces/{}", interface.name);
+            list.push(Condition::new(Reason::LinkSettingIgnored, object, message));
+        }
     }
+}
+
+/// Compares the link with the node file's `speed`. An ignored setting is not reported while the link is as wanted.
+fn link_mismatch(nic: &NicReport, wanted_mbps: Option<u32>, is_up: bool) -> Option<String> {
+    if !is_up {
+        return nic.ignored.map(|ignored| format!("the link is down, and {ignored}"));
+    }
+    let (wanted, actual) = wanted_mbps.zip(nic.speed_mbps)?;
+    (wanted != actual).then(|| format!("the link runs at {actual} Mbit/s, but `speed` is {wanted}"))
 }
 
 fn nic_conditions(
@@ -59,13 +72,14 @@ pub(super) fn also_missed(nic: Option<&NicReport>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use rte_rs::ControlTraffic;
+    use rte_rs::{ControlTraffic, IgnoredSetting};
 
     use super::*;
     use crate::state::testing;
 
     const GOOD: NicReport = NicReport {
         speed_mbps: None,
+        ignored: None,
         queue_pairs: 1,
         is_promiscuous: true,
         unprotected: Vec::new(),
@@ -91,6 +105,21 @@ mod tests {
         assert_eq!(reasons("eth3", &filtering, 0.0), []);
         assert_eq!(reasons("eth4", &filtering, 0.0), [Reason::NotPromiscuous]);
         assert_eq!(reasons("eth1", &GOOD, 0.0), []);
+    }
+
+    #[test]
+    fn ignored_setting_is_reported_only_if_the_link_is_down_or_at_another_speed() {
+        let ignored = Some(IgnoredSetting::Speed);
+        let nic = NicReport { speed_mbps: Some(10_000), ignored, ..GOOD };
+        assert_eq!(link_mismatch(&nic, Some(10_000), true), None);
+        assert_eq!(
+            link_mismatch(&nic, Some(25_000), true).unwrap(),
+            "the link runs at 10000 Mbit/s, but `speed` is 25000"
+        );
+        assert!(link_mismatch(&nic, Some(10_000), false).unwrap().contains("ignores `speed`"));
+        for is_up in [true, false] {
+            assert_eq!(link_mismatch(&GOOD, Some(10_000), is_up), None);
+        }
     }
 
     #[test]

@@ -4,6 +4,7 @@ use crate::memif::driver::MemifSpec;
 use crate::mempool::FRAME_OVERHEAD;
 use crate::nic::NicSettings;
 use crate::packet::Family;
+use crate::packet::xdp::XdpMode;
 use crate::vhost::VhostSpec;
 use std::ffi::CString;
 use std::fmt;
@@ -146,8 +147,8 @@ impl DeviceSpec {
 
     /// Like `af_packet`, but with XDP sockets, which divert all frames from the kernel's stack. The device has at most
     /// as many queue pairs as the kernel interface.
-    pub fn af_xdp(interface: &str) -> Result<Self, InvalidSpec> {
-        Ok(Self { backing: Backing::Opened(Family::Xdp), ..Self::af_packet(interface)? })
+    pub fn af_xdp(interface: &str, mode: XdpMode) -> Result<Self, InvalidSpec> {
+        Ok(Self { backing: Backing::Opened(Family::Xdp(mode)), ..Self::af_packet(interface)? })
     }
 
     /// A tap interface, created and removed with the device. The MTU is at most 1500: the driver accepts no longer

@@ -190,6 +190,14 @@ pub enum DeviceError {
         /// DPDK's name of the driver.
         driver: String,
     },
+    /// The driver took a link down, and the NIC still has it. The link has to be set up again all the same.
+    #[error("NIC {device} still has its link after its driver took it down")]
+    LinkStaysUp { device: String },
+    /// The link was left up, because the driver could not bring it back.
+    #[error(
+        "NIC {device} keeps its link, which needs autonegotiation: its driver would bring it back without"
+    )]
+    LinkNeedsAutoneg { device: String },
     /// A step of starting, stopping or controlling the device failed.
     #[error("cannot {step} device {device} ({errno}): {diagnosis}")]
     Step {
@@ -342,14 +350,8 @@ impl Ethdev {
     /// # Errors
     /// Fails if the driver does not support this.
     fn set_link_down(&self) -> Result<(), DeviceError> {
-        self.core.set_link("take down the link of", KernelInterface::set_down, |id| {
-            // SAFETY: the device is plugged while `core` exists.
-            unsafe { dpdk_sys::rte_eth_dev_set_link_down(id) }
-        })?;
-        if let Some(nic) = self.core.nic() {
-            nic.hold_link_down();
-        }
-        Ok(())
+        let core = &self.core;
+        core.nic().map_or_else(|| core.set_link_down(), |nic| nic.take_link_down(core))
     }
 
     /// Sets the link up.
@@ -357,14 +359,8 @@ impl Ethdev {
     /// # Errors
     /// As for [`set_link_down`](Self::set_link_down).
     fn set_link_up(&self) -> Result<(), DeviceError> {
-        let done = self.core.set_link("bring up the link of", KernelInterface::set_up, |id| {
-            // SAFETY: the device is plugged while `core` exists.
-            unsafe { dpdk_sys::rte_eth_dev_set_link_up(id) }
-        });
-        if let Some(nic) = self.core.nic() {
-            nic.release_link();
-        }
-        done
+        let core = &self.core;
+        core.nic().map_or_else(|| core.set_link_up(), |nic| nic.bring_link_up(core))
     }
 
     /// The driver's basic counters.

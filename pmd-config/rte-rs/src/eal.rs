@@ -87,6 +87,9 @@ pub enum EalError {
     /// Reading this thread's CPU affinity failed.
     #[error("cannot read the CPUs of this thread: {0}")]
     Affinity(#[source] Errno),
+    /// The kernel refused to move this thread to the control CPUs.
+    #[error("cannot run on the control CPUs ({0}): widen AllowedCPUs= of the service")]
+    ControlCpus(#[source] Errno),
     /// `rte_eal_init` failed.
     #[error("DPDK did not start ({errno}): {diagnosis}")]
     Init {
@@ -113,6 +116,11 @@ impl Eal {
         if START_ATTEMPTED.swap(true, Ordering::SeqCst) {
             return Err(EalError::AlreadyStarted);
         }
+        // DPDK starts its own threads on the caller's CPUs that no lcore has, which would be those of the workers. If
+        // there are none, it uses the main lcore's (`compute_ctrl_threads_cpuset`).
+        if !options.control_cpus.is_empty() {
+            crate::lcore::set_affinity(&options.control_cpus).map_err(EalError::ControlCpus)?;
+        }
         log::capture();
         let mark = log::mark();
         // DPDK keeps the pointers (for a later `rte_eal_get_configuration`), so the strings are leaked.
@@ -137,6 +145,14 @@ impl Eal {
     /// Number of DPDK log lines dropped since the start because `take_log` was not called in time.
     pub fn log_lines_lost(&self) -> u64 {
         log::lost()
+    }
+
+    /// Whether this build of DPDK reads a firmware file that is compressed and has this suffix, such as `xz`.
+    pub fn unpacks_firmware(suffix: &str) -> bool {
+        let has_zstd = !["22.11", "23.11"].iter().any(|old| Self::version().contains(old));
+        let is_known = suffix == "xz" || (suffix == "zst" && has_zstd);
+        // SAFETY: returns a constant.
+        is_known && unsafe { dpdk_sys::sluice_has_libarchive() }
     }
 
     /// DPDK's version, such as `DPDK 22.11.11`.

@@ -80,21 +80,24 @@ pub(crate) fn allowed_cpus() -> Result<Vec<u16>, Errno> {
 
 /// Binds the calling thread to one CPU.
 pub fn pin_to_cpu(cpu: u16) -> Result<(), LcoreError> {
-    if cpu >= 1024 {
-        let source = Errno::check(-libc::EINVAL).err().unwrap_or(Errno::NO_DEVICE);
-        return Err(LcoreError::Pin { cpu, source });
-    }
+    set_affinity(&[cpu]).map_err(|source| LcoreError::Pin { cpu, source })
+}
+
+/// Restricts the calling thread to `cpus`.
+pub(crate) fn set_affinity(cpus: &[u16]) -> Result<(), Errno> {
     let set = MaybeUninit::<libc::cpu_set_t>::zeroed();
     // SAFETY: zeroes are a valid, empty set.
     let mut set = unsafe { set.assume_init() };
-    // SAFETY: the set holds 1024 CPUs (CPU_SETSIZE), checked above.
-    unsafe { libc::CPU_SET(usize::from(cpu), &mut set) };
+    for &cpu in cpus {
+        if cpu >= 1024 {
+            return Errno::check(-libc::EINVAL).map(drop);
+        }
+        // SAFETY: the set holds 1024 CPUs (CPU_SETSIZE), checked above.
+        unsafe { libc::CPU_SET(usize::from(cpu), &mut set) };
+    }
     // SAFETY: `set` has the given length, and pid 0 is the calling thread.
     let code = unsafe { libc::sched_setaffinity(0, size_of::<libc::cpu_set_t>(), &raw const set) };
-    if code != 0 {
-        return Err(LcoreError::Pin { cpu, source: Errno::last_os_error() });
-    }
-    Ok(())
+    if code == 0 { Ok(()) } else { Err(Errno::last_os_error()) }
 }
 
 /// Minimizes the calling thread's timer slack, which otherwise adds up to 50 us to each sleep. A failure is ignored.

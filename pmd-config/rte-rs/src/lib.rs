@@ -61,8 +61,10 @@ pub use log::{LogLevel, LogLine};
 pub use mbuf::{HEADROOM, Mbuf, free_bulk};
 pub use mempool::{Mempool, PoolError, PoolOptions, data_room_for_mtu};
 pub use nic::{
-    CONTROL_DESCRIPTORS, ControlTraffic, Fec, FlowControl, LinkDetection, NicReport, NicSettings,
+    CONTROL_DESCRIPTORS, ControlTraffic, Fec, FlowControl, IgnoredSetting, LinkDetection,
+    NicReport, NicSettings,
 };
+pub use packet::xdp::XdpMode;
 pub use pcap::{FilterError, compile_filter};
 pub use priority::{PriorityGuard, PriorityMutex};
 pub use queue::{BURST, RxQueue, TxQueue};

@@ -5,13 +5,17 @@
 mod driver;
 mod layout;
 mod link;
+mod recovery;
 mod settings;
+mod speed;
 mod steering;
 
 pub(crate) use driver::Driver;
 pub(crate) use layout::{Capacity, Layout};
 pub(crate) use link::{Carrier, LinkWatch};
+pub(crate) use recovery::{LINK_TIMEOUT, Recovery};
 pub use settings::{Fec, FlowControl, LinkDetection, NicSettings};
+pub use speed::IgnoredSetting;
 pub use steering::ControlTraffic;
 pub(crate) use steering::{Rule, steer};
 
@@ -23,6 +27,8 @@ pub const CONTROL_DESCRIPTORS: u16 = 256;
 pub struct NicReport {
     /// Link speed in Mbit/s at the last poll; `None` if the link is down or the speed is unknown.
     pub speed_mbps: Option<u32>,
+    /// The setting that the driver does not apply, if any. The NIC runs without it.
+    pub ignored: Option<IgnoredSetting>,
     /// Number of data queue pairs.
     pub queue_pairs: u16,
     /// Whether the NIC is promiscuous, as far as its driver reports.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use super::{Context, Findings, advice, nics, subject};
-use crate::nic::Binding;
+use crate::nic::{self, Binding};
 use crate::node::{Kind, NodeFile, Role};
 use crate::probe::{Capability, Host, Root};
 
@@ -28,7 +28,15 @@ pub(super) fn check(context: &Context<'_>, findings: &mut Findings) {
         let (driver, fix) = (binding.driver(), advice::setup(source, &[]));
         let by_driverctl = host.root.text(format!("/etc/driverctl.d/pci-{address}"));
         let by_dpdk = lines(&host.root, ["/etc/dpdk/interfaces"]);
-        if by_driverctl.as_deref() != Some(driver)
+        let by_setup = host.root.text(format!("/etc/systemd/system/{}", nic::bind_unit(address)));
+        if by_driverctl.as_deref() == Some(driver) {
+            if driver == Binding::Vfio.driver() && driverctl_binds_by_model(&host.root) {
+                let text = format!(
+                    "driverctl binds {address} at boot, and this release of it can take other NICs of the same model too"
+                );
+                findings.warn(subject(interface), text, &fix);
+            }
+        } else if !by_setup.is_some_and(|unit| unit.contains(driver))
             && !by_dpdk.iter().any(|line| line.contains(&address.to_string()))
         {
             let text = format!("found nothing that binds {address} to {driver} after a reboot");
@@ -45,6 +53,12 @@ pub(super) fn check(context: &Context<'_>, findings: &mut Findings) {
         let text = "found nothing that reserves them after a reboot";
         findings.warn("hugepages", text, advice::setup(source, &[]));
     }
+}
+
+/// Whether driverctl gives the NIC's PCI ID to vfio-pci, as 0.115 does. The kernel then binds every NIC of that model
+/// that has no driver yet.
+fn driverctl_binds_by_model(root: &Root) -> bool {
+    root.contents("/usr/sbin/driverctl").is_some_and(|script| script.contains("new_id"))
 }
 
 /// Reads the lines of the service unit and its drop-ins.

@@ -167,7 +167,7 @@ fn describe_missing(context: &Context<'_>, name: &str) -> (String, String) {
 /// The names of the kernel interfaces that the node's interfaces use or will create.
 fn configured<'a>(context: &'a Context<'_>) -> BTreeSet<&'a str> {
     let named = context.node.interfaces.iter().filter_map(|one| match &one.kind {
-        Kind::AfPacket { interface } | Kind::AfXdp { interface } | Kind::Tap { interface } => {
+        Kind::AfPacket { interface } | Kind::AfXdp { interface, .. } | Kind::Tap { interface } => {
             Some(interface)
         }
         _ => None,

@@ -5,8 +5,10 @@
 pub(crate) mod advice;
 mod boot;
 mod finding;
+mod isolation;
 mod kernel;
 mod nic_models;
+mod nic_settings;
 mod nics;
 mod running;
 mod sockets;
@@ -31,6 +33,7 @@ pub use self::running::{at_start, interface, without_added};
 
 pub(crate) use self::finding::Findings;
 pub(crate) use self::nic_models::check as nic_model;
+pub(crate) use self::nic_settings::{MULTI_DRIVER, kernel_port_of_card};
 pub(crate) use self::nics::describe_missing;
 
 /// All findings, and the plan if none of them is a failure. Displayed as one finding per line.
@@ -157,12 +160,23 @@ pub fn check(node: &NodeFile, host: &Host) -> Report {
 pub fn check_for_operator(node: &NodeFile, host: &Host) -> Report {
     let mut findings = Findings::default();
     let plan = run_checks(node, host, &mut findings);
-    boot::check(&Context { node, host, holder: None }, &mut findings);
+    let context = Context { node, host, holder: None };
+    boot::check(&context, &mut findings);
+    nic_settings::refuse_ignored(&context, &mut findings);
+    advise(&context, plan.as_ref(), &mut findings);
     Report::new(findings, plan)
 }
 
+/// Adds the warnings that both the operator's check and the setup give.
+fn advise(context: &Context<'_>, plan: Option<&Plan>, findings: &mut Findings) {
+    nic_settings::warn_of_shared_cards(context, findings);
+    if let Some(plan) = plan {
+        isolation::check(plan, &context.host.cpus, findings);
+    }
+}
+
 /// Returns the hugepages that `node` needs on each NUMA node once its NICs are bound. Adds to `findings` the failures
-/// that neither bindings nor hugepages would fix.
+/// that neither bindings nor hugepages would fix, and the warnings of [`advise`].
 pub(crate) fn hugepage_needs(
     node: &NodeFile,
     host: &Host,
@@ -173,6 +187,7 @@ pub(crate) fn hugepage_needs(
     ample.memory.assume_hugepages(host.cpus.online.iter().map(|cpu| cpu.numa).chain(of_devices));
     let mut found = Findings::default();
     let plan = run_checks(node, &ample, &mut found);
+    advise(&Context { node, host, holder: None }, plan.as_ref(), findings);
     let nics = node.interfaces.iter().filter(|one| matches!(one.kind, Kind::Pci { .. }));
     let nics: Vec<String> = nics.map(subject).collect();
     for Finding { severity, subject, text, fix } in found.into_vec() {
@@ -266,7 +281,7 @@ fn device(
 ) -> Option<(PlannedDevice, Option<u32>)> {
     let fits = match &interface.kind {
         Kind::Pci(selector) => return nics::check(context, interface, selector, findings),
-        Kind::AfPacket { interface: kernel } | Kind::AfXdp { interface: kernel } => {
+        Kind::AfPacket { interface: kernel } | Kind::AfXdp { interface: kernel, .. } => {
             kernel::existing(context, interface, kernel, findings)
         }
         Kind::Tap { interface: kernel } => kernel::tap(context, interface, kernel, findings),

@@ -1,10 +1,11 @@
 //! Requirements and limitations of specific NIC models. They are identified by PCI ID, because a bound NIC has no
 //! kernel driver.
 
-use super::{Findings, advice};
-use crate::probe::{Host, PciDevice, PciId, VirtualFunction};
+use rte_rs::Eal;
 
-const INTEL: u16 = 0x8086;
+use super::{Findings, advice};
+use crate::nic::INTEL;
+use crate::probe::{Host, PciDevice, PciId, VirtualFunction};
 
 /// Vendors of cloud NICs whose DPDK drivers have no promiscuous mode: `ena`, `gve` and `mana`.
 const NEVER_PROMISCUOUS: [u16; 3] = [0x1d0f, 0x1ae0, 0x1414];
@@ -13,8 +14,15 @@ const NEVER_PROMISCUOUS: [u16; 3] = [0x1d0f, 0x1ae0, 0x1414];
 const ICE_FOLDERS: [&str; 2] =
     ["/lib/firmware/updates/intel/ice/ddp", "/lib/firmware/intel/ice/ddp"];
 
-pub(crate) fn check(host: &Host, device: &PciDevice, subject: &str, findings: &mut Findings) {
-    if is_ice(device.id) {
+/// `driver_args` are those of the NIC's interface, if it has one.
+pub(crate) fn check(
+    host: &Host,
+    device: &PciDevice,
+    driver_args: &str,
+    subject: &str,
+    findings: &mut Findings,
+) {
+    if is_ice(device.id) && !driver_args.contains("safe-mode-support=1") {
         ice_profile(host, device, subject, findings);
     }
     if NEVER_PROMISCUOUS.contains(&device.id.vendor) {
@@ -25,6 +33,30 @@ pub(crate) fn check(host: &Host, device: &PciDevice, subject: &str, findings: &m
         );
     } else if let Some(function) = &device.virtual_function {
         virtual_function(host, device, function, subject, findings);
+    }
+}
+
+/// The kernel driver of the Intel families that are known by their IDs.
+pub(super) const fn kernel_driver(id: PciId) -> Option<&'static str> {
+    match id.device {
+        _ if is_ice(id) => Some("ice"),
+        0x0cf8
+        | 0x0d58
+        | 0x0dd2
+        | 0x0dda
+        | 0x101f
+        | 0x104e
+        | 0x104f
+        | 0x1572
+        | 0x1574
+        | 0x1580..=0x158b
+        | 0x15ff
+        | 0x37ce..=0x37d3
+            if id.vendor == INTEL =>
+        {
+            Some("i40e")
+        }
+        _ => None,
     }
 }
 
@@ -55,14 +87,19 @@ fn ice_profile(host: &Host, device: &PciDevice, subject: &str, findings: &mut Fi
         let serial = name.strip_prefix("ice-").and_then(|rest| rest.strip_suffix(".pkg"));
         serial.is_some_and(|serial| u64::from_str_radix(serial, 16).is_ok())
     });
-    if has_own || find("ice.pkg").or_else(|| find("ice.pkg.xz")).is_some() {
+    // DPDK tries only the first compressed file that exists.
+    let packed = [("xz", "xz"), ("zst", "zstd")]
+        .into_iter()
+        .find_map(|(suffix, program)| Some((find(&format!("ice.pkg.{suffix}"))?, suffix, program)));
+    let is_readable = packed.as_ref().is_some_and(|(_, suffix, _)| Eal::unpacks_firmware(suffix));
+    if has_own || is_readable || find("ice.pkg").is_some() {
         return;
     }
     let release = host.root.text("/etc/os-release").unwrap_or_default();
-    let (cause, fix) = match find("ice.pkg.zst") {
-        Some(packed) => (
-            "DPDK cannot read the compressed one",
-            format!("zstd -d < {packed} > {}", packed.trim_end_matches(".zst")),
+    let (cause, fix) = match packed {
+        Some((path, suffix, program)) => (
+            "this build of DPDK cannot read the compressed one",
+            format!("{program} -d < {path} > {}", path.trim_end_matches(&format!(".{suffix}"))),
         ),
         None if release.lines().any(|line| line == "ID=ubuntu") => {
             ("it is missing", "apt install linux-firmware".to_owned())

@@ -42,7 +42,7 @@ pub(super) fn check(
         }
     };
     let failures = findings.failures();
-    nic_models::check(host, device, &subject, findings);
+    nic_models::check(host, device, &interface.nic.driver_args, &subject, findings);
     let mut check = Check { context, host, device, subject, findings };
     let state = match (access, Binding::of(device)) {
         (Access::Bifurcated(modules), _) => check.bifurcated(&modules),

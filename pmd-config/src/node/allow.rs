@@ -80,9 +80,9 @@ impl Allow {
         }
         match &interface.kind {
             Kind::Pci(selector) => self.device(&selector.to_string(), requester),
-            Kind::AfPacket { interface } | Kind::AfXdp { interface } | Kind::Tap { interface } => {
-                self.device(interface, requester)
-            }
+            Kind::AfPacket { interface }
+            | Kind::AfXdp { interface, .. }
+            | Kind::Tap { interface } => self.device(interface, requester),
             // Reject zero copy, because a zero-copy peer can access the frames of every interface.
             Kind::Memif { zero_copy: true, .. } => Err(NotAllowed::NodeFileOnly("`zero_copy`")),
             Kind::Memif { socket, .. }

@@ -9,7 +9,7 @@ use std::str::FromStr;
 use bridge_model::nearest::nearest;
 use bridge_model::text::{Quoted, Shortened, is_keyword};
 use bridge_model::types::MacAddr;
-use rte_rs::NicSettings;
+use rte_rs::{NicSettings, XdpMode};
 
 use super::reader::{At, Fields, Reader};
 use super::{ObjectName, SocketAccess, vhost};
@@ -44,6 +44,7 @@ pub enum Kind<Nic = PciSelector> {
     AfXdp {
         /// The kernel interface name.
         interface: String,
+        mode: XdpMode,
     },
     /// A tap interface that the gateway creates. Functional, not fast.
     Tap {
@@ -71,6 +72,8 @@ pub enum Kind<Nic = PciSelector> {
         access: SocketAccess,
         /// Whether the VM is offered TCP segmentation.
         tso: bool,
+        /// Whether the VM is offered UFO and legacy GSO.
+        legacy_offloads: bool,
     },
     /// The driver side of virtio, towards another process that offers vhost-user.
     VirtioUser {
@@ -450,7 +453,10 @@ impl Section<'_, '_, '_> {
     }
 
     fn af_xdp(&mut self) -> Option<Kind> {
-        self.kernel_interface().map(|interface| Kind::AfXdp { interface })
+        let interface = self.kernel_interface();
+        let zero_copy = super::nic::read_bool(self.fields, "zero_copy").unwrap_or(true);
+        let mode = if zero_copy { XdpMode::Automatic } else { XdpMode::Copy };
+        Some(Kind::AfXdp { interface: interface?, mode })
     }
 
     fn tap(&mut self) -> Option<Kind> {
@@ -503,11 +509,12 @@ impl Section<'_, '_, '_> {
         let socket = self.socket("/run/sluice-vm/vm1.sock");
         let access = vhost::read_access(self.fields, role);
         let tso = super::nic::read_bool(self.fields, "tso").unwrap_or(false);
+        let legacy_offloads = super::nic::read_bool(self.fields, "legacy_offloads").unwrap_or(true);
         let (role, At { value: socket, span }) = (role?, socket?);
         // Claim only the device side of the socket. A virtio-user interface claims the driver side, so it can connect
         // to our own vhost-user socket.
         self.claim(format!("the socket {}", socket.display()), span);
-        Some(Kind::VhostUser { role, socket, access, tso })
+        Some(Kind::VhostUser { role, socket, access, tso, legacy_offloads })
     }
 
     fn virtio_user(&mut self) -> Option<Kind> {

@@ -179,11 +179,18 @@ fn every_interface_kind_parses_with_defaults() {
     assert_eq!(kind("kind = \"memif\"\nsocket = \"/m\""), memif);
     let memif = Kind::Memif { role: Role::Client, socket: "/m".into(), id: 7, zero_copy: false };
     assert_eq!(kind("kind = \"memif\"\nsocket = \"/m\"\nrole = \"client\"\nid = 7"), memif);
+    for (key, mode) in
+        [("", rte_rs::XdpMode::Automatic), ("zero_copy = false", rte_rs::XdpMode::Copy)]
+    {
+        let xdp = Kind::AfXdp { interface: "x".into(), mode };
+        assert_eq!(kind(&format!("kind = 'af_xdp'\ninterface = 'x'\n{key}")), xdp);
+    }
     let vhost = Kind::VhostUser {
         role: Role::Server,
         socket: "/v".into(),
         access: SocketAccess::default(),
         tso: false,
+        legacy_offloads: true,
     };
     assert_eq!(kind("kind = \"vhost-user\"\nsocket = \"/v\""), vhost);
     let virtio = Kind::VirtioUser { socket: "/v".into() };

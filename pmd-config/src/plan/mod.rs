@@ -147,13 +147,13 @@ impl PlannedDevice {
         Some(match kind.clone() {
             Kind::Pci(_) => return None,
             Kind::AfPacket { interface } => Self::AfPacket { interface },
-            Kind::AfXdp { interface } => Self::AfXdp { interface },
+            Kind::AfXdp { interface, mode } => Self::AfXdp { interface, mode },
             Kind::Tap { interface } => Self::Tap { interface },
             Kind::Memif { role, socket, id, zero_copy } => {
                 Self::Memif { role, socket, id, zero_copy }
             }
-            Kind::VhostUser { role, socket, access, tso } => {
-                Self::VhostUser { role, socket, access, tso }
+            Kind::VhostUser { role, socket, access, tso, legacy_offloads } => {
+                Self::VhostUser { role, socket, access, tso, legacy_offloads }
             }
             Kind::VirtioUser { socket } => Self::VirtioUser { socket },
             Kind::Ring => Self::Ring,
@@ -182,9 +182,9 @@ impl PlannedDevice {
     /// The name of the device's kernel interface, if it has one.
     pub fn kernel_name(&self) -> Option<&str> {
         match self {
-            Self::AfPacket { interface } | Self::AfXdp { interface } | Self::Tap { interface } => {
-                Some(interface)
-            }
+            Self::AfPacket { interface }
+            | Self::AfXdp { interface, .. }
+            | Self::Tap { interface } => Some(interface),
             Self::Pci(nic) => nic.kernel.as_deref(),
             Self::Memif { .. }
             | Self::VhostUser { .. }

@@ -119,7 +119,7 @@ impl FakeHost {
     ) -> &mut Self {
         let folder = format!("sys/bus/pci/devices/{address}");
         for (file, text) in
-            [("class", "0x020000"), ("vendor", "0x8086"), ("device", "0x1572"), ("numa_node", "0")]
+            [("class", "0x020000"), ("vendor", "0x8086"), ("device", "0x10fb"), ("numa_node", "0")]
         {
             self.write(&format!("{folder}/{file}"), text);
         }

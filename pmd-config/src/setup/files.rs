@@ -6,7 +6,8 @@ use std::path::PathBuf;
 
 use super::bindings;
 use super::step::Unit;
-use crate::nic::Binding;
+use crate::check::{MULTI_DRIVER, kernel_port_of_card};
+use crate::nic::{Binding, bind_unit};
 use crate::node::{ObjectName, PciAddress};
 use crate::probe::{Capability, Host, Record, RecordedNic, RecordedPages};
 
@@ -40,19 +41,16 @@ pub(super) fn at_boot(record: &Record) -> Vec<File> {
         let (path, body) = ("/etc/modules-load.d/sluice.conf", modules.join("\n") + "\n");
         files.push(File::commented(path, &body, "loads the modules at boot"));
     }
+    let mut rules = String::new();
     for nic in &record.nics {
         let (address, Some(binding)) = (nic.address, nic.binding) else { continue };
-        // Write the file that `driverctl set-override` would save, because that command refuses an absent NIC.
-        files.push(File {
-            path: format!("/etc/driverctl.d/pci-{address}").into(),
-            text: format!("{}\n", binding.driver()),
-            purpose: "binds the NIC at boot",
-        });
-        let path = format!("{UNITS}/{}.d/sluice.conf", driverctl_unit(address));
-        let body = driverctl_drop_in(address, binding);
-        files.push(File::commented(&path, &body, "binds it whenever it is plugged in"));
+        let path = format!("{UNITS}/{}", bind_unit(address));
+        files.push(File::commented(&path, &bind_service(address, binding), "binds the NIC"));
+        rules += &bind_rule(address, binding);
     }
-    if bindings(&record.nics).next().is_some() {
+    if !rules.is_empty() {
+        let purpose = "binds the NICs at boot, and whenever they are plugged in";
+        files.push(File::commented("/etc/udev/rules.d/70-sluice-bind.rules", &rules, purpose));
         let path = format!("{UNITS}/{}.d/host-setup.conf", Unit::Daemon.name());
         let body = daemon_drop_in(&record.nics);
         files.push(File::commented(&path, &body, "starts sluiced after the NICs are bound"));
@@ -86,35 +84,57 @@ fn hugepage_unit(pages: &[RecordedPages]) -> String {
     text + "\n[Install]\nWantedBy=sysinit.target\n"
 }
 
-fn driverctl_unit(address: PciAddress) -> String {
-    format!("driverctl@pci-{address}.service")
+/// Returns the files through which driverctl would bind the same NICs at boot.
+pub(super) fn driverctl_overrides(nics: &[RecordedNic]) -> Vec<PathBuf> {
+    let bound = nics.iter().filter(|nic| nic.binding.is_some());
+    bound.map(|nic| format!("/etc/driverctl.d/pci-{}", nic.address).into()).collect()
 }
 
-fn driverctl_drop_in(address: PciAddress, binding: Binding) -> String {
+/// Builds the udev rule that starts the NIC's unit. It also sets the override, before udev loads the kernel's driver.
+fn bind_rule(address: PciAddress, binding: Binding) -> String {
+    format!(
+        "ACTION==\"add\", SUBSYSTEM==\"pci\", KERNEL==\"{address}\", ATTR{{class}}==\"0x02*\", \
+         ATTR{{driver_override}}=\"{}\", TAG+=\"systemd\", ENV{{SYSTEMD_WANTS}}+=\"{}\"\n",
+        binding.driver(),
+        bind_unit(address)
+    )
+}
+
+/// Builds the unit that binds one NIC, with the same writes as [`super::driver::bind`].
+fn bind_service(address: PciAddress, binding: Binding) -> String {
     let (device, driver) = (format!("/sys/bus/pci/devices/{address}"), binding.driver());
-    let mut text = format!(
+    let bound = format!("/sys/bus/pci/drivers/{driver}/{address}");
+    let no_iommu = if binding == Binding::VfioNoIommu {
+        "ExecStart=modprobe vfio\n\
+         ExecStart=/bin/sh -c 'echo 1 > /sys/module/vfio/parameters/enable_unsafe_noiommu_mode'\n"
+    } else {
+        ""
+    };
+    format!(
         "[Unit]\n\
+         Description=Bind {address} to {driver} for Sluice\n\
+         DefaultDependencies=no\n\
+         Before=basic.target\n\
          # A NIC that is bound already may be forwarding.\n\
-         ConditionPathExists=!/sys/bus/pci/drivers/{driver}/{address}\n\
+         ConditionPathExists=!{bound}\n\
          ConditionPathExists={device}\n\n\
          [Service]\n\
-         # Run again for a NIC that is unplugged and comes back.\n\
-         RemainAfterExit=no\n\
+         Type=oneshot\n\
          # After a change of hardware, the address may be that of a disk.\n\
-         ExecCondition=grep -q ^0x02 {device}/class\n"
-    );
-    if binding == Binding::VfioNoIommu {
-        text += "ExecStartPre=modprobe vfio\n\
-            ExecStartPre=/bin/sh -c 'echo 1 > /sys/module/vfio/parameters/enable_unsafe_noiommu_mode'\n";
-    }
-    text + "# Keep out the kernel's own driver, which may be loading at this moment.\n\
-        ExecStartPre=driverctl --noprobe load-override %I\n"
+         ExecCondition=grep -q ^0x02 {device}/class\n\
+         ExecStart=/bin/sh -c 'echo {driver} > {device}/driver_override'\n\
+         {no_iommu}\
+         ExecStart=modprobe {driver}\n\
+         ExecStart=/bin/sh -c '[ -e {bound} ] || [ ! -e {device}/driver ] || echo {address} > {device}/driver/unbind'\n\
+         ExecStart=/bin/sh -c 'echo {address} > /sys/bus/pci/drivers_probe'\n\
+         ExecStart=test -e {bound}\n"
+    )
 }
 
 fn daemon_drop_in(nics: &[RecordedNic]) -> String {
     let mut text = "[Unit]\n".to_owned();
     for nic in nics.iter().filter(|nic| nic.binding.is_some()) {
-        let unit = driverctl_unit(nic.address);
+        let unit = bind_unit(nic.address);
         _ = writeln!(text, "Wants={unit}\nAfter={unit}");
     }
     let needed: BTreeSet<Capability> =
@@ -140,6 +160,7 @@ pub(super) fn node_file(host: &Host, nics: &[RecordedNic]) -> String {
             .to_owned();
     let name = if host.hostname.parse::<ObjectName>().is_ok() { &host.hostname } else { "gateway" };
     _ = writeln!(text, "name = \"{name}\"");
+    let addresses: Vec<PciAddress> = nics.iter().map(|nic| nic.address).collect();
     let mut taken = BTreeSet::new();
     for nic in nics {
         let is_plain = |name: &&String| name.parse::<ObjectName>().is_ok() && !name.contains('.');
@@ -150,6 +171,13 @@ pub(super) fn node_file(host: &Host, nics: &[RecordedNic]) -> String {
         let mac = nic.macs.first().map(|mac| format!(" # {mac}")).unwrap_or_default();
         let address = nic.address;
         _ = writeln!(text, "\n[interfaces.{name}]\nkind = \"pci\"\naddress = \"{address}\"{mac}");
+        if let Some(port) = kernel_port_of_card(host, address, &addresses) {
+            _ = writeln!(
+                text,
+                "driver_args = \"{MULTI_DRIVER}\" # the kernel keeps {}",
+                port.address
+            );
+        }
     }
     text
 }

@@ -7,6 +7,7 @@
 //! Planning changes nothing. A plan holds only the steps that the host still lacks, so running the
 //! setup again finishes an interrupted one, and does nothing after a complete one.
 
+mod driver;
 mod files;
 mod hugepages;
 mod nics;
@@ -167,9 +168,12 @@ fn modules(host: &Host, nics: &[RecordedNic]) -> Vec<Step> {
 }
 
 /// Returns the steps that write the `wanted` files, and that revert files written by an earlier setup but no longer
-/// wanted.
+/// wanted. They also remove driverctl's overrides of the same NICs.
 fn writes(host: &Host, wanted: Vec<File>, record: &mut Record) -> Vec<Step> {
-    let is_wanted = |old: &&RecordedFile| wanted.iter().any(|file| file.path == old.path);
+    let overrides = files::driverctl_overrides(&record.nics);
+    let is_wanted = |old: &&RecordedFile| {
+        overrides.contains(&old.path) || wanted.iter().any(|file| file.path == old.path)
+    };
     let unwanted = record.files.iter().filter(|old| !is_wanted(old));
     let mut steps: Vec<Step> = unwanted.filter_map(|old| undo::restore(host, old)).collect();
     for File { path, text, purpose } in wanted {
@@ -177,13 +181,23 @@ fn writes(host: &Host, wanted: Vec<File>, record: &mut Record) -> Vec<Step> {
         if before.as_ref() == Some(&text) {
             continue;
         }
-        if record.files.iter().all(|file| file.path != path) {
-            record.files.push(RecordedFile { path: path.clone(), before });
-        }
+        record_file(&path, before, record);
         record_folders(host, &path, record);
         steps.push(Step::Write { path, text, purpose });
     }
+    for path in overrides {
+        let Some(before) = host.root.contents(&path) else { continue };
+        record_file(&path, Some(before), record);
+        steps.push(undo::remove(host, &path));
+    }
     steps
+}
+
+/// Records the content that a file had before any setup.
+fn record_file(path: &Path, before: Option<String>, record: &mut Record) {
+    if record.files.iter().all(|file| file.path != path) {
+        record.files.push(RecordedFile { path: path.to_owned(), before });
+    }
 }
 
 fn record_folders(host: &Host, file: &Path, record: &mut Record) {

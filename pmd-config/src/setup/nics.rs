@@ -6,7 +6,7 @@ use super::step::Step;
 use super::{Request, files};
 use crate::check::{self, Findings, advice};
 use crate::nic::{self, Access, Binding, ENABLE_IOMMU, Obstacle};
-use crate::node::{Kind, NodeFile, PciAddress, PciSelector};
+use crate::node::{Interface, Kind, NodeFile, PciAddress, PciSelector};
 use crate::probe::{Host, PciDevice, RecordedNic};
 
 /// Whether the operator has agreed to take a NIC that the kernel is using.
@@ -79,7 +79,11 @@ fn warn_if_unused(
 }
 
 fn uses(host: &Host, node: &NodeFile, address: PciAddress) -> bool {
-    node.interfaces.iter().any(|interface| {
+    interface_of(host, node, address).is_some()
+}
+
+fn interface_of<'n>(host: &Host, node: &'n NodeFile, address: PciAddress) -> Option<&'n Interface> {
+    node.interfaces.iter().find(|interface| {
         matches!(&interface.kind, Kind::Pci(selector) if host.nic(selector) == Some(address))
     })
 }
@@ -154,7 +158,9 @@ fn present(
             findings.fail("NIC", format!("{text}, which must be taken too"), also(mate));
         }
     }
-    check::nic_model(host, device, "NIC", findings);
+    let interface = request.node.and_then(|node| interface_of(host, node, device.address));
+    let driver_args = interface.map_or("", |interface| interface.nic.driver_args.as_str());
+    check::nic_model(host, device, driver_args, "NIC", findings);
     let (binding, modules) = match access {
         Access::Bifurcated(modules) => (None, modules.map(str::to_owned).to_vec()),
         Access::Bound(binding) => (Some(binding), vec![binding.driver().to_owned()]),

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use atomic_file::{Draft, Mode, sync_parent};
 
+use super::driver::{bind, release};
 use super::files::HEADER;
 use super::survey::Programs;
 use crate::amount::ByteSize;
@@ -152,39 +153,6 @@ impl Step {
         };
         outcome.map_err(|cause| StepError { step: self.to_string(), cause })
     }
-}
-
-fn driver(root: &Root, address: PciAddress) -> Option<String> {
-    root.link_name(format!("/sys/bus/pci/devices/{address}/driver"))
-}
-
-fn bind(
-    root: &Root,
-    programs: &mut impl Programs,
-    address: PciAddress,
-    to: &str,
-) -> Result<(), String> {
-    let outcome =
-        programs.run("driverctl", &["--nosave", "set-override", &address.to_string(), to]);
-    if driver(root, address).as_deref() == Some(to) {
-        return Ok(());
-    }
-    let cause = outcome.err().unwrap_or_else(|| "the driver did not take the NIC".to_owned());
-    Err(format!("{cause}; dmesg may say why"))
-}
-
-fn release(
-    root: &Root,
-    programs: &mut impl Programs,
-    address: PciAddress,
-    to: Option<&str>,
-) -> Result<(), String> {
-    if let Some(to) = to.filter(|driver| Binding::is_driver(driver)) {
-        return bind(root, programs, address, to);
-    }
-    let outcome = programs.run("driverctl", &["--nosave", "unset-override", &address.to_string()]);
-    // driverctl fails if no driver takes the NIC, which is expected for a NIC that had none.
-    if to.is_none() && driver(root, address).is_none() { Ok(()) } else { outcome.map(drop) }
 }
 
 /// Sets a hugepage count and reads it back: the kernel accepts any count, but reserves only the pages that it finds.

@@ -1,5 +1,6 @@
 //! The setup's view of a host: the probe, plus state from systemd and `ip`.
 
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 use super::step::Unit;
@@ -11,13 +12,21 @@ use crate::probe::{Environment, Host, Record, RecordError, RecordedNic, Root};
 /// Search path for programs. An operator's own `PATH` often lacks the `sbin` directories.
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// Runs the host's programs.
+/// Runs the host's programs, and gives commands to its kernel.
 pub trait Programs {
     /// Runs `program` and returns its standard output.
     ///
     /// # Errors
     /// Returns the program's error output if it fails.
     fn run(&mut self, program: &str, arguments: &[&str]) -> Result<String, String>;
+
+    /// Writes `text` to a file of sysfs.
+    ///
+    /// # Errors
+    /// Returns the file's name and the kernel's error.
+    fn write(&mut self, file: &Path, text: &str) -> Result<(), String> {
+        std::fs::write(file, text).map_err(|error| format!("{}: {error}", file.display()))
+    }
 }
 
 /// Runs the real programs of this machine.
@@ -123,9 +132,6 @@ impl Survey {
         let has = |program: &str| {
             PATH.split(':').any(|folder| self.host.root.exists(format!("{folder}/{program}")))
         };
-        if super::bindings(nics).next().is_some() && !has("driverctl") {
-            findings.fail("programs", "driverctl is not installed", "apt install driverctl");
-        }
         if !nics.is_empty() && !has("modprobe") {
             findings.fail("programs", "modprobe is not installed", "apt install kmod");
         }

@@ -1,15 +1,18 @@
-//! Tests of the setup on fake hosts, whose `systemctl` and `driverctl` act on the fake files.
+//! Tests of the setup on fake hosts, whose `systemctl` and sysfs act on the fake files.
 
 mod machine;
 
+use std::collections::BTreeMap;
 use std::fs;
 
 use self::machine::{Machine, NIC_1, NIC_2};
 use crate::check::check_for_operator;
 use crate::instance::Holder;
+use crate::probe::{Record, RecordedFile};
 
 const NODE_FILE: &str = "etc/sluice/sluice.toml";
 const PAGES: &str = "sys/devices/system/node/node0/hugepages/hugepages-2048kB/nr_hugepages";
+const RULES: &str = "etc/udev/rules.d/70-sluice-bind.rules";
 const DROP_IN: &str = "etc/systemd/system/sluiced.service.d/host-setup.conf";
 
 /// Asserts that the plan for `nics` has no steps and exactly one failure, which contains `expected`.
@@ -44,14 +47,9 @@ fn setup_of_bare_host_binds_nics_writes_node_file_and_starts_service() {
             "move 0000:3b:00.2 (ens2) from i40e to vfio-pci",
             &format!("{units}/sluice-hugepages.service: reserves the hugepages at boot"),
             "write /etc/modules-load.d/sluice.conf: loads the modules at boot",
-            "write /etc/driverctl.d/pci-0000:3b:00.1: binds the NIC at boot",
-            &format!(
-                "{units}/driverctl@pci-{NIC_1}.service.d/sluice.conf: binds it whenever it is plugged in"
-            ),
-            "write /etc/driverctl.d/pci-0000:3b:00.2: binds the NIC at boot",
-            &format!(
-                "{units}/driverctl@pci-{NIC_2}.service.d/sluice.conf: binds it whenever it is plugged in"
-            ),
+            &format!("{units}/sluice-bind-{NIC_1}.service: binds the NIC"),
+            &format!("{units}/sluice-bind-{NIC_2}.service: binds the NIC"),
+            &format!("write /{RULES}: binds the NICs at boot, and whenever they are plugged in"),
             &format!("write /{DROP_IN}: starts sluiced after the NICs are bound"),
             "write /etc/sluice/sluice.toml: a node file with the interfaces ens1, ens2",
             "reload systemd's units",
@@ -87,9 +85,92 @@ fn undo_restores_original_host_state() {
     let before = machine.state();
     machine.set_up(&[]);
     assert_ne!(machine.state(), before);
+    assert!(!machine.fake.path("etc/driverctl.d/pci-0000:3b:00.1").exists());
     machine.undo();
     assert_eq!(machine.state(), before);
     assert_eq!(machine.undo(), Vec::<String>::new());
+}
+
+/// Returns a machine as release 0.2.0 has set it up, and its state before that.
+fn bound_by_driverctl() -> (Machine, BTreeMap<String, String>) {
+    let mut machine = Machine::with_iommu();
+    let before = machine.state();
+    machine.set_up(&["ens1"]);
+    let mut record = machine.fake.probe().setup;
+    for new in [RULES.to_owned(), format!("etc/systemd/system/sluice-bind-{NIC_1}.service")] {
+        fs::remove_file(machine.fake.path(&new)).unwrap();
+        record.files.retain(|file| !file.path.ends_with(&new));
+    }
+    fs::remove_dir_all(machine.fake.path("etc/udev")).unwrap();
+    record.folders.retain(|folder| !folder.starts_with("/etc/udev"));
+    for (folder, name, text) in [
+        ("etc/driverctl.d".to_owned(), format!("pci-{NIC_1}"), "vfio-pci\n"),
+        (format!("etc/systemd/system/driverctl@pci-{NIC_1}.service.d"), "sluice.conf".into(), ""),
+    ] {
+        machine.fake.write(&format!("{folder}/{name}"), text);
+        record.files.push(RecordedFile { path: format!("/{folder}/{name}").into(), before: None });
+        record.folders.insert(format!("/{folder}").into());
+    }
+    machine.fake.write(&Record::PATH[1..], &toml::to_string(&record).unwrap());
+    machine.vfio_knows_id = true;
+    (machine, before)
+}
+
+#[test]
+fn host_bound_by_driverctl_is_recognised_and_undone() {
+    let (mut machine, before) = bound_by_driverctl();
+    assert_check_passes(&machine);
+    machine.undo();
+    assert_eq!(machine.state(), before);
+}
+
+#[test]
+fn host_bound_by_driverctl_moves_to_own_units_without_touching_its_nics() {
+    let (mut machine, before) = bound_by_driverctl();
+    let steps = machine.set_up(&[]);
+    assert!(!steps.iter().any(|step| step.starts_with("stop") || step.starts_with("move")));
+    assert!(!machine.state().keys().any(|file| file.contains("driverctl")), "{steps:#?}");
+    assert_check_passes(&machine);
+    assert_eq!(machine.set_up(&[]), Vec::<String>::new());
+    machine.undo();
+    assert_eq!(machine.state(), before);
+}
+
+#[test]
+fn undo_fails_if_vfio_takes_the_nic_again() {
+    let mut machine = Machine::with_iommu();
+    machine.set_up(&["af:00.0"]);
+    machine.fake.nic("0000:af:00.0", Some("vfio-pci"), None, Some(7));
+    machine.vfio_knows_id = true;
+    let plan = super::undo(&machine.survey());
+    let error = machine.apply(&plan).unwrap_err().to_string();
+    assert!(error.contains("vfio-pci took it again"), "{error}");
+}
+
+#[test]
+fn x710_ports_beside_the_management_port_leave_the_card_alone() {
+    let mut machine = Machine::with_iommu();
+    for port in ["0000:3b:00.0", NIC_1, NIC_2] {
+        machine.fake.write(&format!("sys/bus/pci/devices/{port}/device"), "0x1572");
+    }
+    let warnings = |machine: &mut Machine| {
+        let plan = machine.plan(&[]);
+        plan.findings.iter().filter(|one| one.text.contains("one card with 0000:3b:00.0")).count()
+    };
+    machine.set_up(&[]);
+    assert_eq!(machine.node().unwrap().interfaces[1].nic.driver_args, "support-multi-driver=1");
+    assert_eq!(warnings(&mut machine), 0);
+    machine.fake.write(NODE_FILE, "[interfaces.a]\nkind = 'pci'\nkernel = 'ens1'\n");
+    assert_eq!(warnings(&mut machine), 1);
+}
+
+#[test]
+fn setup_warns_of_workers_that_are_not_isolated() {
+    let mut machine = Machine::with_iommu();
+    machine.fake.cpus(8, 1, 2);
+    let plan = machine.plan(&[]);
+    assert!(plan.findings.iter().any(|one| one.text.contains("is not isolated")), "{plan:#?}");
+    assert!(!plan.is_refused());
 }
 
 #[test]
@@ -117,7 +198,7 @@ fn setup_can_be_undone_or_resumed_after_failure_at_any_step() {
 #[test]
 fn failed_bind_returns_nic_to_old_driver() {
     let mut machine = Machine::with_iommu();
-    machine.fails_at = Some(1);
+    machine.fails_at = Some(3);
     let plan = machine.plan(&["ens1"]);
     let error = machine.apply(&plan).unwrap_err().to_string();
     assert!(
@@ -230,8 +311,8 @@ fn unmet_prerequisites_refuse_setup_before_any_change() {
     assert_refused(&mut machine, &[], "only 1MiB is available");
 
     let mut machine = Machine::with_iommu();
-    fs::remove_file(machine.fake.path("usr/sbin/driverctl")).unwrap();
-    assert_refused(&mut machine, &[], "fix: apt install driverctl");
+    fs::remove_file(machine.fake.path("usr/sbin/modprobe")).unwrap();
+    assert_refused(&mut machine, &[], "fix: apt install kmod");
 }
 
 #[test]
@@ -267,7 +348,7 @@ fn a_bifurcated_nic_keeps_its_driver_and_gets_its_modules() {
     machine.set_up(&["ens7"]);
     assert_eq!(machine.driver("0000:af:00.7").as_deref(), Some("mlx5_core"));
     assert!(machine.text("etc/modules-load.d/sluice.conf").ends_with("\nib_uverbs\nmlx5_ib\n"));
-    assert!(!machine.fake.path("etc/driverctl.d").exists());
+    assert!(!machine.fake.path(RULES).exists());
 }
 
 #[test]
@@ -275,8 +356,8 @@ fn absent_nic_gets_boot_time_binding() {
     let mut machine = Machine::with_iommu();
     let steps = machine.set_up(&["ens1", "af:00.0"]);
     assert_eq!(steps.iter().filter(|step| step.starts_with("move")).count(), 1);
-    assert_eq!(machine.text("etc/driverctl.d/pci-0000:af:00.0"), "vfio-pci\n");
-    assert!(machine.text(DROP_IN).contains("After=driverctl@pci-0000:af:00.0.service"));
+    assert!(machine.text(RULES).contains("KERNEL==\"0000:af:00.0\""));
+    assert!(machine.text(DROP_IN).contains("After=sluice-bind-0000:af:00.0.service"));
     assert_eq!(machine.node().unwrap().interfaces[1].name.as_str(), "pci-0000-af-00-0");
 }
 

@@ -54,7 +54,7 @@ pub(super) fn restore(host: &Host, file: &RecordedFile) -> Option<Step> {
     })
 }
 
-fn remove(host: &Host, path: &Path) -> Step {
+pub(super) fn remove(host: &Host, path: &Path) -> Step {
     let made = path.ancestors().filter(|folder| host.setup.folders.contains(*folder));
     Step::Remove { path: path.to_owned(), folders: made.map(Path::to_owned).collect() }
 }

@@ -1,12 +1,14 @@
 //! Applies the settings and driver policy of [`crate::nic`] to a NIC.
 
+mod link;
+
 use super::DeviceError;
 use super::open::Core;
 use crate::errno::Errno;
 use crate::log;
 use crate::nic::{
-    Capacity, Carrier, ControlTraffic, Driver, Fec, FlowControl, Layout, LinkDetection, LinkWatch,
-    NicReport, NicSettings, Rule, steer,
+    Capacity, Carrier, ControlTraffic, Driver, Fec, FlowControl, IgnoredSetting, Layout,
+    LinkDetection, LinkWatch, NicReport, NicSettings, Rule, steer,
 };
 use crate::remedy::Diagnosis;
 use dpdk_sys::{
@@ -23,6 +25,7 @@ pub(crate) struct Nic {
     pub(crate) settings: NicSettings,
     /// Index of the NIC's kernel interface, if its driver is shared with the kernel.
     pub(crate) kernel_index: Option<u32>,
+    ignored: Option<IgnoredSetting>,
     /// The NIC's mutable state. This lock is never held during a driver call.
     state: Mutex<State>,
 }
@@ -38,8 +41,10 @@ struct State {
 
 impl Nic {
     pub(crate) fn new(core: &Core, settings: &NicSettings) -> Self {
+        let driver = core.info().driver;
         Self {
-            driver: Driver::named(&core.info().driver),
+            driver: Driver::named(&driver),
+            ignored: IgnoredSetting::of(&driver, settings),
             settings: settings.clone(),
             kernel_index: Some(core.raw_info().if_index).filter(|index| *index != 0),
             state: Mutex::default(),
@@ -57,32 +62,11 @@ impl Nic {
                 Carrier::Up { speed_mbps } => speed_mbps,
                 Carrier::Down => None,
             },
+            ignored: self.ignored,
             queue_pairs: state.queue_pairs,
             is_promiscuous: state.is_promiscuous,
             unprotected: state.unprotected.clone(),
         }
-    }
-
-    /// Returns the carrier state, or the last known one while another thread is in a driver call, which can take
-    /// seconds.
-    pub(crate) fn carrier(&self, core: &Core) -> Carrier {
-        let now = crate::clock::ticks();
-        let is_due = self.state().link.is_due(now);
-        if is_due && let Some(control) = core.try_control() {
-            let carrier = core.carrier(&control);
-            let down_interval = crate::clock::duration_to_ticks(self.driver.down_poll_interval());
-            self.state().link.record(carrier, now, down_interval);
-        }
-        self.state().link.carrier()
-    }
-
-    /// Records that the driver has set the link down on our request.
-    pub(crate) fn hold_link_down(&self) {
-        self.state().link.hold_down();
-    }
-
-    pub(crate) fn release_link(&self) {
-        self.state().link.release();
     }
 
     pub(crate) fn layout(&self, workers: u16, info: &rte_eth_dev_info) -> Layout {
@@ -166,12 +150,7 @@ impl Nic {
         layout: &Layout,
         info: &rte_eth_dev_info,
     ) -> Result<(), DeviceError> {
-        if let Some(flow_control) = self.settings.flow_control {
-            set_flow_control(core, flow_control)?;
-        }
-        if let Some(fec) = self.settings.fec {
-            set_fec(core, fec)?;
-        }
+        self.start_link(core)?;
         let control = layout.control().filter(|_| set_rss_table(core, layout, info.reta_size));
         let unprotected = match control {
             Some(queue) => steer(self.driver, layout, |rule| add_rule(core, rule, queue)),

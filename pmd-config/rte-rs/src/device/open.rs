@@ -230,9 +230,23 @@ impl Core {
         }
     }
 
+    pub(crate) fn set_link_down(&self) -> Result<(), DeviceError> {
+        self.set_link("take down the link of", KernelInterface::set_down, |id| {
+            // SAFETY: the device is plugged while `self` exists.
+            unsafe { dpdk_sys::rte_eth_dev_set_link_down(id) }
+        })
+    }
+
+    pub(crate) fn set_link_up(&self) -> Result<(), DeviceError> {
+        self.set_link("bring up the link of", KernelInterface::set_up, |id| {
+            // SAFETY: the device is plugged while `self` exists.
+            unsafe { dpdk_sys::rte_eth_dev_set_link_up(id) }
+        })
+    }
+
     /// Changes the link state through the kernel if the device has a kernel interface, and otherwise through the
     /// driver.
-    pub(crate) fn set_link(
+    fn set_link(
         &self,
         step: &'static str,
         by_kernel: impl FnOnce(&KernelInterface) -> Result<(), Errno>,

@@ -57,6 +57,10 @@ enum Quirk {
     KeepsLinkUp,
     /// Polling a fibre link that is down restarts link negotiation.
     RestartsLinkOnPoll,
+    /// The driver reports success for taking a link down even if the NIC has no means to.
+    MayLeaveLinkUp,
+    /// Without a `speed`, the driver brings a link back up without autonegotiation.
+    LosesAutoneg,
     /// With checksum offload, the hypervisor may deliver frames whose checksums were never computed.
     PartialChecksums,
 }
@@ -82,8 +86,8 @@ impl Driver {
     pub(crate) fn named(name: &str) -> Self {
         use Matching::{Anything, TypeAndUdp, TypeAndUdp4};
         use Quirk::{
-            ChainsFrames, KeepsLinkUp, NeedsSetMtu, NeverPromiscuous, NoRoomForTags,
-            PartialChecksums, RestartsLinkOnPoll,
+            ChainsFrames, KeepsLinkUp, LosesAutoneg, MayLeaveLinkUp, NeedsSetMtu, NeverPromiscuous,
+            NoRoomForTags, PartialChecksums, RestartsLinkOnPoll,
         };
         let plain = Self {
             link_detection: LinkDetection::Interrupt,
@@ -105,9 +109,13 @@ impl Driver {
             }
             "net_e1000_igb" | "net_igc" => Self { matching: TypeAndUdp4, ..polled },
             "net_e1000_igb_vf" => Self { quirks: &[NeverPromiscuous], ..polled },
-            "net_ixgbe" => Self { matching: TypeAndUdp4, quirks: &[RestartsLinkOnPoll], ..polled },
+            "net_ixgbe" => Self {
+                matching: TypeAndUdp4,
+                quirks: &[RestartsLinkOnPoll, MayLeaveLinkUp],
+                ..polled
+            },
             "net_ixgbe_vf" => Self { quirks: &[NoRoomForTags], ..polled },
-            "net_i40e" => Self { matching: TypeAndUdp, ..plain },
+            "net_i40e" => Self { matching: TypeAndUdp, quirks: &[LosesAutoneg], ..polled },
             "net_ice" => Self { matching: Anything, quirks: &[KeepsLinkUp], ..plain },
             "mlx5_pci" => Self { matching: Anything, quirks: &[NeedsSetMtu], ..plain },
             "net_ena" => Self { quirks: &[NeedsSetMtu], ..plain },
@@ -139,6 +147,14 @@ impl Driver {
         self.has(Quirk::KeepsLinkUp)
     }
 
+    pub(crate) fn may_leave_link_up(self) -> bool {
+        self.has(Quirk::MayLeaveLinkUp)
+    }
+
+    pub(crate) fn loses_autoneg(self) -> bool {
+        self.has(Quirk::LosesAutoneg)
+    }
+
     /// Minimum time between polls of a link that is down.
     pub(crate) fn down_poll_interval(self) -> Duration {
         if self.has(Quirk::RestartsLinkOnPoll) { Duration::from_secs(1) } else { Duration::ZERO }
@@ -156,6 +172,26 @@ impl Driver {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// The sources are those of DPDK 22.11 and 24.11, below `drivers/net`.
+    #[test]
+    fn link_handling_matches_the_drivers_sources() {
+        use LinkDetection::{Interrupt, Poll};
+        for (name, expected) in [
+            // i40e/i40e_ethdev.c: `i40e_dev_start` handles interrupts from a 50 ms alarm, while `i40e_dev_link_update`
+            // reads a register. `i40e_apply_link_speed` overwrites `link_speeds`, which its second call takes for a
+            // forced speed.
+            ("net_i40e", (Poll, false, true)),
+            // ixgbe/ixgbe_ethdev.c: `ixgbe_dev_set_link_down` returns 0 whether or not the NIC can turn a laser off.
+            ("net_ixgbe", (Poll, true, false)),
+            // ice/ice_ethdev.c: `ice_dev_set_link_down` returns the result of a firmware command.
+            ("net_ice", (Interrupt, false, false)),
+        ] {
+            let driver = Driver::named(name);
+            let found = (driver.link_detection, driver.may_leave_link_up(), driver.loses_autoneg());
+            assert_eq!(found, expected, "{name}");
+        }
+    }
 
     #[test]
     fn driver_mtu_adds_two_tags_up_to_nic_limit() {

@@ -41,6 +41,10 @@ impl LinkWatch {
         *self = Self { carrier: Carrier::Down, next_poll: 0, is_held_down: true };
     }
 
+    pub(crate) const fn is_held_down(&self) -> bool {
+        self.is_held_down
+    }
+
     pub(crate) const fn release(&mut self) {
         self.is_held_down = false;
     }

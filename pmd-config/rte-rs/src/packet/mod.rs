@@ -38,7 +38,7 @@ const HEADER_AND_TAG: u32 = 14 + TAG;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Family {
     Packet,
-    Xdp,
+    Xdp(xdp::XdpMode),
 }
 
 /// The control thread's handle to a packet-socket or XDP device.
@@ -111,7 +111,7 @@ impl PacketDevice {
                     Doorbell::attach(&socket).map_err(self.kernel_error("map the ring of"))?;
                 (Some(doorbell), None, libc::ETH_P_ALL)
             }
-            Family::Xdp => (None, Some(Xdp::attach(self, max_frame_len)?), 0),
+            Family::Xdp(mode) => (None, Some(Xdp::attach(self, mode)?), 0),
         };
         socket
             .bind(self.kernel.index(), protocol)
@@ -157,7 +157,7 @@ impl PacketDevice {
     pub(crate) fn info(&self) -> DeviceInfo {
         let driver = match self.family {
             Family::Packet => "net_af_packet",
-            Family::Xdp => "net_af_xdp",
+            Family::Xdp(_) => "net_af_xdp",
         };
         let xdp = self.open.as_ref().and_then(|open| open.xdp.as_ref());
         DeviceInfo {

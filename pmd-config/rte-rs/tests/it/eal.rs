@@ -2,8 +2,11 @@
 
 use crate::support::{World, enter_new_netns};
 use rte_rs::{
-    Device, DeviceError, DeviceSpec, Eal, EalError, EalOptions, LcoreThread, MacSource, Memory,
+    Device, DeviceConfig, DeviceError, DeviceSpec, Eal, EalError, EalOptions, LcoreThread,
+    MacSource, Memory, Mempool, PoolOptions, Role, SocketAccess, VhostSpec,
 };
+use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 #[test]
 fn second_eal_start_fails_with_remedy() {
@@ -61,6 +64,51 @@ fn eal_start_keeps_thread_affinity() {
     let _eal = Eal::start(&EalOptions::ordinary(16)).unwrap();
 
     assert_eq!(allowed(cpus()), before);
+}
+
+/// The allowed CPUs of each thread of this process, by its folder in `/proc`.
+fn thread_cpus() -> BTreeMap<PathBuf, String> {
+    let cpus = |task: PathBuf| {
+        let status = std::fs::read_to_string(task.join("status")).unwrap();
+        let list = status.lines().find_map(|line| line.strip_prefix("Cpus_allowed_list:"));
+        (task, list.unwrap().trim().to_owned())
+    };
+    std::fs::read_dir("/proc/self/task").unwrap().map(|task| cpus(task.unwrap().path())).collect()
+}
+
+#[test]
+fn dpdk_threads_run_on_the_control_cpus() {
+    let before = thread_cpus();
+    let first = before.values().next().unwrap().split([',', '-']).next().unwrap();
+    let options =
+        EalOptions { control_cpus: vec![first.parse().unwrap()], ..EalOptions::ordinary(64) };
+    let eal = Eal::start(&options).unwrap();
+    // A vhost-user client starts the threads for events and for reconnecting.
+    let folder = tempfile::tempdir().unwrap();
+    let spec = VhostSpec {
+        number: 0,
+        socket: folder.path().join("vm"),
+        role: Role::Client,
+        access: SocketAccess::default(),
+        tso: false,
+        legacy_offloads: true,
+    };
+    let pool = PoolOptions {
+        name: "p".to_owned(),
+        mbufs: 1023,
+        data_room: 2048,
+        cache: 0,
+        numa_node: None,
+    };
+    let pool = Mempool::new(&eal, &pool).unwrap();
+    let mut device = Device::plug(&eal, &DeviceSpec::vhost_user(spec).unwrap()).unwrap();
+    let _queues = device.start(&DeviceConfig::bridge(1500), &pool).unwrap();
+
+    let mut started = thread_cpus();
+    started.retain(|task, _| !before.contains_key(task));
+
+    assert!(started.len() >= 3, "{started:?}");
+    assert!(started.values().all(|cpus| cpus == first), "{started:?}");
 }
 
 #[test]

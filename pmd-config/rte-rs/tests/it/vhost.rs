@@ -8,8 +8,9 @@ use rte_rs::{
     SocketAccess, VHOST_SLOTS, VhostError, VhostSpec,
 };
 use std::fs;
+use std::io::{Read as _, Write as _};
 use std::os::unix::fs::MetadataExt as _;
-use std::os::unix::net::UnixListener;
+use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -40,6 +41,7 @@ impl Host {
             role,
             access: SocketAccess::default(),
             tso: false,
+            legacy_offloads: true,
         }
     }
 
@@ -85,6 +87,26 @@ fn wait(mut done: impl FnMut() -> bool) {
 fn counter(port: &Port, name: &str) -> Option<u64> {
     let all = port.device.extended_statistics().unwrap();
     all.iter().find(|counter| counter.name == name).map(|counter| counter.value)
+}
+
+#[test]
+fn ufo_and_legacy_gso_are_offered_only_with_legacy_offloads() {
+    const GSO_AND_UFO: u64 = (1 << 6) | (1 << 14);
+    let host = Host::new(1500);
+    let offered = |number, legacy_offloads| {
+        let spec = VhostSpec { legacy_offloads, ..host.spec(number, Role::Server) };
+        let _port = host.open(spec).unwrap();
+        let mut vm = UnixStream::connect(host.socket(number)).unwrap();
+        // The header of `VHOST_USER_GET_FEATURES`: request, protocol version and length.
+        vm.write_all(&[1_u32, 1, 0].map(u32::to_ne_bytes).concat()).unwrap();
+        let mut reply = [0_u8; 20];
+        vm.read_exact(&mut reply).unwrap();
+        u64::from_ne_bytes(*reply.last_chunk().unwrap())
+    };
+
+    let (with, without) = (offered(0, true), offered(1, false));
+
+    assert_eq!((with & GSO_AND_UFO, without), (GSO_AND_UFO, with & !GSO_AND_UFO));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use crate::kernel_devices::{account_for, send};
 use crate::support::{Port, World, enter_new_netns, frame, frames, ip, service_tagged};
 use arrayvec::ArrayVec;
-use rte_rs::{Device, DeviceConfig, DeviceSpec, LinkState};
+use rte_rs::{Device, DeviceConfig, DeviceSpec, LinkState, XdpMode};
 use std::process::Command;
 
 fn veth(mtu: u16, queues: u16) -> World {
@@ -16,7 +16,7 @@ fn veth(mtu: u16, queues: u16) -> World {
 }
 
 fn xdp(name: &str) -> DeviceSpec {
-    DeviceSpec::af_xdp(name).unwrap()
+    DeviceSpec::af_xdp(name, XdpMode::Automatic).unwrap()
 }
 
 /// XDP on `v0`, and a packet socket on `v1`.
@@ -57,6 +57,17 @@ fn xdp_preserves_tags_and_close_restores_interface() {
         );
         assert_eq!(world.pool.available(), world.pool.capacity());
     }
+}
+
+#[test]
+fn forced_copy_mode_carries_frames() {
+    let world = veth(1500, 1);
+    let mut v0 = world.start(&DeviceSpec::af_xdp("v0", XdpMode::Copy).unwrap());
+    let mut v1 = world.start(&DeviceSpec::af_packet("v1").unwrap());
+    v0.wait_for(LinkState::Up);
+    v1.wait_for(LinkState::Up);
+    world.cross(&mut v0, &mut v1, &frames(1500));
+    world.cross(&mut v1, &mut v0, &frames(1500));
 }
 
 #[test]

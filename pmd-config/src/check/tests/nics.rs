@@ -49,7 +49,7 @@ fn pci_selector_that_matches_no_nic_is_rejected() {
     assert_problem(
         &fake,
         &format!("{PCI}\n[interfaces.b]\nkind = 'pci'\nkernel = 'ens1'"),
-        "FAIL 0000:5e:00.1 (8086:1572) is not a NIC => set address = to one of: 0000:3b:00.1",
+        "FAIL 0000:5e:00.1 (8086:10fb) is not a NIC => set address = to one of: 0000:3b:00.1",
     );
 }
 
@@ -82,14 +82,62 @@ fn driver_firmware_and_hugepage_problems_are_reported_together() {
     let mut fake = FakeHost::bare();
     fake.nic("0000:5e:00.1", Some("ice"), Some("ens1"), Some(23)).systemd();
     fake.write(&format!("{DEVICE}/device"), "0x159b");
-    fake.write("lib/firmware/intel/ice/ddp/ice.pkg.zst", "");
     let problems = report(&fake).into_plan().unwrap_err().problems;
     let fixes: Vec<_> = problems.iter().filter_map(|problem| problem.fix.as_deref()).collect();
-    let unpack =
-        "zstd -d < /lib/firmware/intel/ice/ddp/ice.pkg.zst > /lib/firmware/intel/ice/ddp/ice.pkg";
-    assert_eq!(fixes, [unpack, SETUP, "sluice host setup"]);
+    let install = "apt install firmware-intel-misc || apt install firmware-misc-nonfree";
+    assert_eq!(fixes, [install, SETUP, "sluice host setup"]);
     fake.write("lib/firmware/intel/ice/ddp/ice.pkg", "");
     assert_eq!(report(&fake).problems(), 2);
+}
+
+#[test]
+fn compressed_ice_firmware_passes_only_if_dpdk_can_unpack_it() {
+    const PACKAGE: &str = "/lib/firmware/intel/ice/ddp/ice.pkg";
+    for (suffix, program) in [("xz", "xz"), ("zst", "zstd")] {
+        let mut fake = FakeHost::bare();
+        fake.nic("0000:5e:00.1", Some("vfio-pci"), None, Some(23));
+        fake.write(&format!("{DEVICE}/device"), "0x159b");
+        fake.write(&format!("{}.{suffix}", &PACKAGE[1..]), "");
+        let fix = format!("=> {program} -d < {PACKAGE}.{suffix} > {PACKAGE}");
+        let is_refused = problems(&fake, PCI).iter().any(|problem| problem.ends_with(&fix));
+        assert_ne!(is_refused, rte_rs::Eal::unpacks_firmware(suffix), "{suffix}");
+        assert_ok(&fake, &format!("{PCI}\ndriver_args = 'safe-mode-support=1'"));
+    }
+}
+
+#[test]
+fn ignored_speed_fails_the_check_but_not_the_daemon() {
+    let mut fake = FakeHost::bare();
+    fake.nic("0000:5e:00.1", Some("mlx5_core"), Some("ens1"), None).hugepages(0, 2048, 1024, 1024);
+    fake.write("dev/infiniband/uverbs0", "");
+    let (node, host) = (node(&format!("[interfaces.a]\n{PCI}\nspeed = '25G'")), fake.probe());
+
+    let error = check_for_operator(&node, &host).into_plan().unwrap_err().to_string();
+
+    assert!(error.contains("ignores `speed` and `autoneg`   fix: remove `speed`"), "{error}");
+    crate::check::at_start(&node, &host).unwrap();
+    crate::check::interface(&node, &host, &node.interfaces[0]).unwrap();
+}
+
+#[test]
+fn x710_without_iommu_is_refused_unless_vfio_may_run_without() {
+    let mut fake = FakeHost::bare();
+    fake.nic("0000:5e:00.1", Some("i40e"), Some("ens1"), None);
+    fake.write(&format!("{DEVICE}/device"), "0x1572");
+    assert!(problems(&fake, PCI)[0].contains("needs an IOMMU: uio_pci_generic cannot bind"));
+    fake.write("sys/module/vfio/parameters/enable_unsafe_noiommu_mode", "Y");
+    assert!(problems(&fake, PCI)[0].contains("DPDK needs it on vfio-pci"));
+}
+
+#[test]
+fn driverctl_that_binds_by_model_warns() {
+    let mut fake = FakeHost::bare();
+    fake.nic("0000:5e:00.1", Some("vfio-pci"), None, Some(23)).systemd();
+    fake.write("etc/driverctl.d/pci-0000:5e:00.1", "vfio-pci\n");
+    for (script, warns) in [("driver_override", false), ("vfio-pci/new_id", true)] {
+        fake.write("usr/sbin/driverctl", script);
+        assert_eq!(report(&fake).to_string().contains("of the same model"), warns);
+    }
 }
 
 #[test]

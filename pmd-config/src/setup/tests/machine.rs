@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::path::Path;
 
 use crate::node::NodeFile;
 use crate::probe::tests::{FakeHost, walk};
@@ -25,6 +26,10 @@ pub(super) struct Machine {
     pub(super) changes: usize,
     /// Index of the mutating command that fails.
     pub(super) fails_at: Option<usize>,
+    /// Whether vfio-pci has been given the NICs' PCI ID, and so wins a probe.
+    pub(super) vfio_knows_id: bool,
+    /// The `driver_override` of each NIC that has one.
+    overrides: BTreeMap<String, String>,
 }
 
 impl Machine {
@@ -42,7 +47,7 @@ impl Machine {
         fake.nic(NIC_1, Some("i40e"), Some("ens1"), group(1));
         fake.nic(NIC_2, Some("i40e"), Some("ens2"), group(2));
         fake.default_route("eth0").systemd().hugepages(0, 2048, 0, 0);
-        for file in ["usr/sbin/driverctl", "usr/sbin/modprobe", "etc/systemd/system/.keep"] {
+        for file in ["usr/sbin/modprobe", "etc/systemd/system/.keep"] {
             fake.write(file, "");
         }
         fake.write("usr/lib/systemd/system/sluiced.service", "CapabilityBoundingSet=CAP_NET_RAW");
@@ -54,6 +59,8 @@ impl Machine {
             routes: "",
             changes: 0,
             fails_at: None,
+            vfio_knows_id: false,
+            overrides: BTreeMap::new(),
         }
     }
 
@@ -122,7 +129,14 @@ impl Machine {
             state.insert(nic.to_owned(), self.driver(nic).unwrap_or_default());
         }
         state.insert("units".to_owned(), format!("{:?} {}", self.enabled, self.is_running));
+        state.insert("overrides".to_owned(), format!("{:?}", self.overrides));
         state
+    }
+
+    /// Counts a mutating command, and fails it if it is the chosen one.
+    fn change(&mut self) -> Result<(), String> {
+        self.changes += 1;
+        if self.fails_at == Some(self.changes - 1) { Err("it failed".to_owned()) } else { Ok(()) }
     }
 
     /// Moves a NIC to `driver`. It has a kernel interface only while on its kernel driver.
@@ -151,16 +165,10 @@ impl Programs for Machine {
             ("ip", [_, "address", ..]) => return Ok(self.addresses.to_owned()),
             ("ip", _) => return Ok(self.routes.to_owned()),
             ("systemctl", ["show", _, unit]) => return Ok(self.show(unit)),
-            ("driverctl", [_, _, nic, ..]) => self.rebind(nic, None),
             _ => {}
         }
-        self.changes += 1;
-        if self.fails_at == Some(self.changes - 1) {
-            return Err("it failed".to_owned());
-        }
+        self.change()?;
         match (program, arguments) {
-            ("driverctl", ["--nosave", "set-override", nic, to]) => self.rebind(nic, Some(*to)),
-            ("driverctl", ["--nosave", "unset-override", nic]) => self.rebind(nic, Some("i40e")),
             ("modprobe", [name]) => {
                 self.fake.write(&format!("sys/module/{}/refcnt", name.replace('-', "_")), "0");
             }
@@ -171,5 +179,24 @@ impl Programs for Machine {
             _ => panic!("{program} {arguments:?}"),
         }
         Ok(String::new())
+    }
+
+    fn write(&mut self, file: &Path, text: &str) -> Result<(), String> {
+        self.change()?;
+        let file = file.strip_prefix(self.fake.path("sys/bus/pci")).unwrap().to_str().unwrap();
+        match (file.split('/').collect::<Vec<_>>().as_slice(), text.trim_end()) {
+            (["devices", nic, "driver_override"], "") => _ = self.overrides.remove(*nic),
+            (["devices", nic, "driver_override"], driver) => {
+                self.overrides.insert((*nic).to_owned(), driver.to_owned());
+            }
+            (["devices", _, "driver", "unbind"], nic) => self.rebind(nic, None),
+            (["drivers", driver, "bind"], nic) => self.rebind(nic, Some(*driver)),
+            (["drivers_probe"], nic) => {
+                let by_id = if self.vfio_knows_id { "vfio-pci" } else { "i40e" };
+                self.rebind(nic, Some(self.overrides.get(nic).map_or(by_id, String::as_str)));
+            }
+            _ => panic!("{text} > {file}"),
+        }
+        Ok(())
     }
 }

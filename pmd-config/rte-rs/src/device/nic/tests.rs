@@ -11,7 +11,7 @@ use dpdk_sys::{SLUICE_RSS_FLOWS, SLUICE_RSS_INNER, rte_eth_conf};
 use etherparse::PacketBuilder;
 use nix::sched::{CloneFlags, unshare};
 
-fn start_eal() -> (Eal, Mempool) {
+pub(super) fn start_eal() -> (Eal, Mempool) {
     let eal = Eal::start(&EalOptions::ordinary(64)).unwrap();
     let options = PoolOptions {
         name: "p".to_owned(),

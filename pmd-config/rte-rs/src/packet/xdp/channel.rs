@@ -1,5 +1,6 @@
 //! The XDP socket of one of the kernel's queues, with its memory and its four rings (`linux/if_xdp.h`).
 
+use super::XdpMode;
 use super::cursor::Cursor;
 use crate::errno::Errno;
 use crate::packet::socket::{Socket, check, length_of};
@@ -10,8 +11,9 @@ use std::time::Duration;
 
 /// Number of entries per ring, and of UMEM chunks per direction.
 pub(super) const RING: u32 = 1024;
-/// Headroom in bytes that the kernel leaves before a received frame.
-const KERNEL_HEADROOM: u32 = 256;
+/// Bytes per UMEM chunk. Half would hold an ordinary frame, but in zero-copy mode an 82599 takes off the kernel's
+/// headroom of 256 bytes and rounds down to whole KiB (Linux's `ixgbe_configure_srrctl`), and discards longer frames.
+pub(super) const CHUNK_LEN: u32 = 4096;
 /// Number of bind attempts. The kernel releases the queue of a closed socket asynchronously.
 const BIND_TRIES: u32 = 200;
 const BIND_PAUSE: Duration = Duration::from_millis(10);
@@ -135,7 +137,6 @@ pub(super) struct Channel {
     pub(super) to_send: Ring<xdp_desc>,
     pub(super) completed: Ring<u64>,
     memory: Area,
-    pub(super) chunk_len: u32,
     /// Whether the NIC accesses the memory directly. Otherwise the kernel sends only during [`kick`](Self::kick).
     pub(super) is_zero_copy: bool,
     /// Whether frames in the transmit ring still need a `kick` system call. The receive queue makes that call, because
@@ -144,13 +145,12 @@ pub(super) struct Channel {
 }
 
 impl Channel {
-    pub(super) fn open(index: u32, queue: u32, frame_len_max: u32) -> Result<Self, Errno> {
+    pub(super) fn open(index: u32, queue: u32, mode: XdpMode) -> Result<Self, Errno> {
         let socket = Socket::with_family(libc::AF_XDP)?;
-        let chunk_len: u32 = if frame_len_max + KERNEL_HEADROOM <= 2048 { 2048 } else { 4096 };
-        let len = u64::from(2 * RING * chunk_len);
+        let len = u64::from(2 * RING * CHUNK_LEN);
         let memory = Area::map(len, libc::MAP_PRIVATE | libc::MAP_ANONYMOUS, -1, 0)?;
         // The first version of `xdp_umem_reg`, which every kernel accepts, with no headroom.
-        let registration = [memory.base.expose_provenance() as u64, len, chunk_len.into()];
+        let registration = [memory.base.expose_provenance() as u64, len, CHUNK_LEN.into()];
         socket.set(SOL_XDP, libc::XDP_UMEM_REG, &registration)?;
         for ring in [
             libc::XDP_UMEM_FILL_RING,
@@ -167,22 +167,12 @@ impl Channel {
         let completed =
             Ring::map(&socket, at.cr, libc::XDP_UMEM_PGOFF_COMPLETION_RING.cast_signed())?;
         // SAFETY: the ring was just created, so there is no other producer.
-        unsafe { fill.produce((0..RING).map(|chunk| u64::from(chunk * chunk_len))) };
-        bind(&socket, index, queue)?;
+        unsafe { fill.produce((0..RING).map(|chunk| u64::from(chunk * CHUNK_LEN))) };
+        bind(&socket, index, queue, mode)?;
         let options: c_int = socket.get(SOL_XDP, libc::XDP_OPTIONS)?;
         let is_zero_copy = options.cast_unsigned() & libc::XDP_OPTIONS_ZEROCOPY != 0;
         let has_backlog = AtomicBool::new(false);
-        Ok(Self {
-            socket,
-            fill,
-            received,
-            to_send,
-            completed,
-            memory,
-            chunk_len,
-            is_zero_copy,
-            has_backlog,
-        })
+        Ok(Self { socket, fill, received, to_send, completed, memory, is_zero_copy, has_backlog })
     }
 
     /// Converts a descriptor's address to a pointer into the socket's memory.
@@ -212,11 +202,12 @@ impl Channel {
     }
 }
 
-fn bind(socket: &Socket, index: u32, queue: u32) -> Result<(), Errno> {
+fn bind(socket: &Socket, index: u32, queue: u32, mode: XdpMode) -> Result<(), Errno> {
+    let copy = if mode == XdpMode::Copy { libc::XDP_COPY } else { 0 };
     #[expect(clippy::cast_possible_truncation, reason = "44")]
     let address = libc::sockaddr_xdp {
         sxdp_family: libc::AF_XDP as u16,
-        sxdp_flags: libc::XDP_USE_NEED_WAKEUP,
+        sxdp_flags: libc::XDP_USE_NEED_WAKEUP | copy,
         sxdp_ifindex: index,
         sxdp_queue_id: queue,
         sxdp_shared_umem_fd: 0,

@@ -24,6 +24,17 @@ use std::sync::Arc;
 /// The largest supported kernel MTU: the maximum `mtu` plus two VLAN tags. If a driver refuses the XDP program at a
 /// higher MTU, the error names the MTU as the cause.
 const KERNEL_MTU_MAX: u32 = 3008;
+// The longest frame, with its header and FCS, fits into what an 82599 uses of a chunk.
+const _: () = assert!(KERNEL_MTU_MAX + 18 <= (channel::CHUNK_LEN - 256) / 1024 * 1024);
+
+/// How frames get between the NIC and the sockets' memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum XdpMode {
+    /// The NIC uses the memory directly if its driver supports that.
+    Automatic,
+    /// The kernel copies every frame.
+    Copy,
+}
 
 /// The XDP program on an interface, and a socket for each of its receive queues.
 #[derive(Debug)]
@@ -36,7 +47,7 @@ pub(super) struct Xdp {
 
 impl Xdp {
     /// Attaches the program, which diverts all frames of the interface from the kernel, and sets the interface up.
-    pub(super) fn attach(device: &PacketDevice, frame_len_max: u32) -> Result<Self, DeviceError> {
+    pub(super) fn attach(device: &PacketDevice, mode: XdpMode) -> Result<Self, DeviceError> {
         let kernel_error = |step, otherwise| {
             move |errno| {
                 let remedy = remedy(errno).unwrap_or(otherwise);
@@ -65,7 +76,7 @@ impl Xdp {
         // Drivers grant zero-copy access only to a running queue.
         device.set_link_up()?;
         let open = |queue| {
-            let channel = Channel::open(kernel.index(), queue, frame_len_max)?;
+            let channel = Channel::open(kernel.index(), queue, mode)?;
             program.set_socket(queue, channel.socket.as_raw()).map(|()| Arc::new(channel))
         };
         let channels: Result<_, _> = (0..queues).map(open).collect();
@@ -110,7 +121,7 @@ fn remedy(errno: Errno) -> Option<&'static str> {
             "another XDP program or socket has it: stop its owner, or run `ip link set NAME xdp off`"
         }
         libc::ENOBUFS => {
-            "each of its queues locks up to 8 MiB: raise the limit (LimitMEMLOCK= in the service \
+            "each of its queues locks 8 MiB: raise the limit (LimitMEMLOCK= in the service \
              unit, or `ulimit -l`), or leave it fewer queues with `ethtool -L`"
         }
         _ => return None,

@@ -1,6 +1,6 @@
 //! XDP receive and transmit queues, which copy frames between the pool and the sockets' memory.
 
-use super::channel::{Channel, RING};
+use super::channel::{CHUNK_LEN, Channel, RING};
 use crate::mbuf::Mbuf;
 use crate::mempool::Mempool;
 use crate::packet::{Open, add};
@@ -55,7 +55,7 @@ impl Receiver {
             // SAFETY: the kernel wrote a frame of `len` bytes there, and we own the chunk until it returns to the fill
             // ring.
             let frame = unsafe { std::slice::from_raw_parts(channel.bytes(addr), len as usize) };
-            chunks.push(addr & !u64::from(channel.chunk_len - 1));
+            chunks.push(addr & !u64::from(CHUNK_LEN - 1));
             if let Some(mut buffer) = buffers.pop()
                 && buffer.append(frame)
             {
@@ -89,12 +89,12 @@ pub(crate) struct Sender {
 impl Sender {
     /// Creates the only sender of `channel`.
     pub(super) fn new(index: u16, channel: Arc<Channel>, open: Arc<Open>) -> Self {
-        let free = (RING..2 * RING).map(|chunk| u64::from(chunk * channel.chunk_len)).collect();
+        let free = (RING..2 * RING).map(|chunk| u64::from(chunk * CHUNK_LEN)).collect();
         Self { index, channel, open, free }
     }
 
     pub(crate) fn max_frame_len(&self) -> u32 {
-        self.open.max_frame_len.min(self.channel.chunk_len)
+        self.open.max_frame_len.min(CHUNK_LEN)
     }
 
     /// Takes at most [`BURST`] buffers from the front of `raw`, and returns their number.

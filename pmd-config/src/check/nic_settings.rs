@@ -1,0 +1,77 @@
+//! Checks a NIC's keys against its driver. The daemon does not run these checks, so that a node file that has worked
+//! keeps working.
+
+use rte_rs::IgnoredSetting;
+
+use super::{Context, Findings, nic_models, nics, subject};
+use crate::nic::Binding;
+use crate::node::PciAddress;
+use crate::probe::{Host, PciDevice};
+
+/// The argument that keeps DPDK's i40e driver off the registers that all ports of a card share.
+pub(crate) const MULTI_DRIVER: &str = "support-multi-driver=1";
+
+/// Kernel drivers, and DPDK's driver for the same NICs.
+const DPDK_DRIVERS: [(&str, &str); 10] = [
+    ("ena", "net_ena"),
+    ("i40e", "net_i40e"),
+    ("iavf", "net_iavf"),
+    ("ice", "net_ice"),
+    ("igbvf", "net_e1000_igb_vf"),
+    ("ixgbe", "net_ixgbe"),
+    ("ixgbevf", "net_ixgbe_vf"),
+    ("mlx5_core", "mlx5_pci"),
+    ("virtio-pci", "net_virtio"),
+    ("vmxnet3", "net_vmxnet3"),
+];
+
+pub(super) fn refuse_ignored(context: &Context<'_>, findings: &mut Findings) {
+    for (interface, address) in nics::named(context) {
+        let Some(driver) = dpdk_driver(context.host, address) else { continue };
+        if let Some(ignored) = IgnoredSetting::of(driver, &interface.nic) {
+            findings.fail(subject(interface), format!("{address}: {ignored}"), ignored.remedy());
+        }
+    }
+}
+
+/// The name of DPDK's driver for a NIC. Unknown for most NICs that were bound without `sluice host setup`.
+fn dpdk_driver(host: &Host, address: PciAddress) -> Option<&'static str> {
+    let device = host.pci_device(address)?;
+    let current = device.driver.as_deref().filter(|driver| !Binding::is_driver(driver));
+    let kernel = nic_models::kernel_driver(device.id)
+        .or(current)
+        .or_else(|| host.setup.nic(address)?.driver_before.as_deref())?;
+    DPDK_DRIVERS.iter().find(|(name, _)| *name == kernel).map(|(_, dpdk)| *dpdk)
+}
+
+pub(super) fn warn_of_shared_cards(context: &Context<'_>, findings: &mut Findings) {
+    let taken: Vec<PciAddress> = nics::named(context).map(|(_, address)| address).collect();
+    for (interface, address) in nics::named(context) {
+        if !interface.nic.driver_args.contains(MULTI_DRIVER)
+            && let Some(port) = kernel_port_of_card(context.host, address, &taken)
+        {
+            findings.warn(
+                subject(interface),
+                format!(
+                    "{address} is on one card with {port}, which stays with the kernel: DPDK changes settings of the whole card"
+                ),
+                format!("add driver_args = \"{MULTI_DRIVER}\""),
+            );
+        }
+    }
+}
+
+/// Returns another port of the same i40e card that is on its kernel driver and not among `taken`.
+pub(crate) fn kernel_port_of_card<'h>(
+    host: &'h Host,
+    address: PciAddress,
+    taken: &[PciAddress],
+) -> Option<&'h PciDevice> {
+    let card = |port: PciAddress| port.to_string().split('.').next().map(str::to_owned);
+    host.pci.iter().find(|port| {
+        nic_models::kernel_driver(port.id) == Some("i40e")
+            && port.driver.as_deref() == Some("i40e")
+            && !taken.contains(&port.address)
+            && card(port.address) == card(address)
+    })
+}
