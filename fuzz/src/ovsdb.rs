@@ -12,6 +12,7 @@ use crate::Outcome;
 /// Feeds the client one connection's stream. The updates must not depend on how it is split, and must name only the
 /// bridge's VNI. The input counts as read if it yields a MAC.
 pub fn ovsdb(input: &[u8]) -> Outcome {
+    Client::new("unix:db".to_owned(), site()).controller_replied(input);
     let reported = updates(std::iter::once(input));
     assert_eq!(reported, updates(input.chunks(7)));
     for update in &reported {

@@ -11,7 +11,7 @@ use crate::heartbeat::Heartbeat;
 use crate::message::{self, Message, Tables};
 use crate::networks::Networks;
 use crate::replica::Replica;
-use crate::{Error, bindings};
+use crate::{Error, bindings, southbound};
 
 /// Seconds of silence after which an echo request is sent.
 pub(crate) const PROBE_SECONDS: u32 = 5;
@@ -22,6 +22,8 @@ pub(crate) const DEAD_SECONDS: u32 = 30;
 const VXLAN_PORT: u16 = 4789;
 const NO_ANSWER: &str = "ovn-controller-vtep does not answer; start it, and check that it reaches \
                          OVN's southbound database and has the version of ovn-northd";
+const NO_SOUTHBOUND: &str = "ovn-controller-vtep has lost OVN's southbound database; check that \
+                             database, and the route to it";
 
 /// The pending output of a [`Client`].
 #[derive(Debug, Default)]
@@ -134,6 +136,12 @@ impl Client {
         Ok(())
     }
 
+    /// Processes the controller's reply to `sb-connection-status`, which is empty if there was none.
+    pub fn controller_replied(&mut self, reply: &[u8]) {
+        self.heartbeat.set_cut_off(southbound::is_lost(reply));
+        self.review_health();
+    }
+
     /// Advances the timers by one second while disconnected.
     pub fn tick_offline(&mut self) {
         self.heartbeat.tick();
@@ -209,10 +217,11 @@ impl Client {
         // Report down if OVN serves no bridge: a controller that exits deletes the chassis, and the hypervisors then
         // refuse this gateway.
         let unserved = self.networks.faults().first().filter(|_| !self.networks.follows_any());
+        let why = if self.heartbeat.is_cut_off_for(0) { NO_SOUTHBOUND } else { NO_ANSWER };
         self.set_health(match unserved {
             Some(fault) => Health::Down(fault.clone()),
-            None if self.heartbeat.is_lost() => Health::Down(NO_ANSWER.to_owned()),
-            None if self.heartbeat.is_late() => Health::Stale(NO_ANSWER.to_owned()),
+            None if self.heartbeat.is_lost() => Health::Down(why.to_owned()),
+            None if self.heartbeat.is_late() => Health::Stale(why.to_owned()),
             None => Health::Up,
         });
     }

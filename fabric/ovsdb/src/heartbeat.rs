@@ -34,17 +34,27 @@ enum Phase {
 pub(crate) struct Heartbeat {
     phase: Phase,
     seconds_since_answer: Option<u32>,
+    /// Time for which the controller has been without the southbound database, whose changes its answers then lack.
+    seconds_cut_off: Option<u32>,
 }
 
 impl Heartbeat {
     pub(crate) fn is_late(&self) -> bool {
-        self.is_older_than(LATE_SECONDS)
+        self.is_older_than(LATE_SECONDS) || self.is_cut_off_for(LATE_SECONDS)
     }
 
     /// Whether the controller counts as lost. Also true before its first answer, since the database contents may then
     /// be arbitrarily old.
     pub(crate) fn is_lost(&self) -> bool {
-        self.is_older_than(LOST_SECONDS)
+        self.is_older_than(LOST_SECONDS) || self.is_cut_off_for(LOST_SECONDS)
+    }
+
+    pub(crate) fn is_cut_off_for(&self, limit: u32) -> bool {
+        self.seconds_cut_off.is_some_and(|seconds| seconds >= limit)
+    }
+
+    pub(crate) fn set_cut_off(&mut self, is_cut_off: bool) {
+        self.seconds_cut_off = is_cut_off.then_some(self.seconds_cut_off.unwrap_or(0));
     }
 
     fn is_older_than(&self, limit: u32) -> bool {
@@ -53,6 +63,7 @@ impl Heartbeat {
 
     pub(crate) fn tick(&mut self) {
         self.seconds_since_answer = self.seconds_since_answer.map(|age| age.saturating_add(1));
+        self.seconds_cut_off = self.seconds_cut_off.map(|age| age.saturating_add(1));
         if self.phase == Phase::Idle && self.is_older_than(INTERVAL_SECONDS) {
             self.phase = Phase::Due;
         }

@@ -15,6 +15,7 @@ mod message;
 mod networks;
 mod replica;
 mod socket;
+mod southbound;
 #[cfg(test)]
 mod tests;
 

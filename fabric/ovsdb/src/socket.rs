@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fmt, io};
 
@@ -12,7 +12,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::{Interval, MissedTickBehavior, interval, sleep, timeout};
 
-use crate::{Client, Error};
+use crate::{Client, Error, southbound};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Reconnect delay. Short, since the controller may be changing VNIs meanwhile.
@@ -49,9 +49,13 @@ pub async fn run(session: Session, remote: Remote) -> Infallible {
     let mut client = Client::new(remote.to_string(), next_site(&session).await);
     let mut ticks = interval(Duration::from_secs(1));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let folder = match &remote {
+        Remote::Unix(path) => path.parent(),
+        Remote::Tcp(_) => None,
+    };
     loop {
         let Err(error) = match offline(&session, &mut client, &mut ticks, connect(&remote)).await {
-            Ok(stream) => run_connection(&session, &mut client, &mut ticks, stream).await,
+            Ok(stream) => run_connection(&session, &mut client, &mut ticks, stream, folder).await,
             Err(error) => Err(error.into()),
         };
         client.disconnected(&error);
@@ -90,15 +94,18 @@ async fn offline<T>(
     }
 }
 
+/// `folder` is searched for the controller's socket.
 async fn run_connection(
     session: &Session,
     client: &mut Client,
     ticks: &mut Interval,
     stream: impl Stream,
+    folder: Option<&Path>,
 ) -> Result<Infallible, Error> {
     // The server stops reading while it has something to send, so a write must not hold up the reading.
     let (mut reader, mut writer) = tokio::io::split(stream);
     let (mut buffer, mut unsent) = (vec![0; READ_LEN], VecDeque::new());
+    let mut query = Box::pin(southbound::next_reply(folder));
     client.connected();
     loop {
         unsent.extend(flush(session, client));
@@ -112,6 +119,10 @@ async fn run_connection(
             }
             site = next_site(session) => client.set_site(site),
             _ = ticks.tick() => client.tick()?,
+            reply = &mut query => {
+                client.controller_replied(&reply);
+                query.set(southbound::next_reply(folder));
+            }
         }
     }
 }

@@ -362,6 +362,29 @@ fn silent_controller_becomes_stale_and_then_down() {
 }
 
 #[test]
+fn controller_without_the_southbound_database_is_stale_and_then_down() {
+    let reply = |rig: &mut Rig, result: Option<&str>, error: Option<&str>| {
+        let reply = json!({"id": 0, "result": result, "error": error});
+        rig.client.controller_replied(reply.to_string().as_bytes());
+        rig.settle();
+    };
+    let mut rig = Rig::served();
+    reply(&mut rig, None, Some("\"sb-connection-status\" is not a valid command\n"));
+    rig.wait(LOST_SECONDS);
+    reply(&mut rig, Some("not connected\n"), None);
+    rig.wait(LATE_SECONDS - 1);
+    assert_eq!(rig.health, Health::Up);
+    reply(&mut rig, Some("not connected\n"), None);
+    rig.wait(LOST_SECONDS - LATE_SECONDS);
+    assert!(matches!(&rig.health, Health::Stale(why) if why.contains("has lost OVN's southbound")));
+    rig.wait(1);
+    assert!(matches!(rig.health, Health::Down(_)));
+    assert_eq!(rig.state(), SERVED);
+    reply(&mut rig, Some("connected\n"), None);
+    assert_eq!(rig.health, Health::Up);
+}
+
+#[test]
 fn health_stays_down_after_a_long_outage_until_the_controller_answers() {
     let mut rig = Rig::served();
     rig.disconnect();
