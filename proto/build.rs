@@ -6,7 +6,7 @@ use std::{env, fs};
 
 use prost::Message;
 
-const FILES: [&str; 24] = [
+const FILES: [&str; 25] = [
     "v1/capture",
     "v1/cluster",
     "v1/config",
@@ -19,6 +19,7 @@ const FILES: [&str; 24] = [
     "v1/interfaces",
     "v1/lags",
     "v1/link_readiness",
+    "v1/ping",
     "v1/rate_limit",
     "v1/readiness",
     "v1/redundancy",

@@ -16,6 +16,7 @@ mod interface;
 mod links;
 mod objects;
 mod offline;
+mod ping;
 mod redundancy;
 mod set;
 mod suppression;
@@ -53,6 +54,7 @@ pub(crate) use self::interface::{
 pub(crate) use self::links::{Lags, Lldp};
 pub(crate) use self::objects::{Condition, Describe, Get, Listed, Target, Wait};
 pub(crate) use self::offline::{Check, Explain, Page};
+pub(crate) use self::ping::Ping;
 pub(crate) use self::redundancy::{Drain, Drill, Failover, Undrain};
 pub(crate) use self::set::Set;
 pub(crate) use self::suppression::{Suppression, SuppressionFlush, SuppressionShow};
@@ -158,6 +160,8 @@ pub(crate) enum Command {
     Tunnels(Tunnels),
     /// Show the underlay links and their neighbours
     Underlay(Hosts),
+    /// Ping from the VTEP on each underlay path; exit code 12 if a path gets no reply
+    Ping(Ping),
     /// Show which frames were dropped, why, and what to do about it
     Drops(Drops),
     /// Show where a frame would go and why, without sending it; exit code 11 if it would be dropped

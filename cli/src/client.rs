@@ -19,6 +19,7 @@ use proto::v1::gateway_events_client::GatewayEventsClient;
 use proto::v1::gateway_fabric_client::GatewayFabricClient;
 use proto::v1::gateway_interfaces_client::GatewayInterfacesClient;
 use proto::v1::gateway_lags_client::GatewayLagsClient;
+use proto::v1::gateway_ping_client::GatewayPingClient;
 use proto::v1::gateway_readiness_client::GatewayReadinessClient;
 use proto::v1::gateway_recovery_client::GatewayRecoveryClient;
 use proto::v1::gateway_state_client::GatewayStateClient;
@@ -221,6 +222,10 @@ impl Client {
 
     pub(crate) fn lags(&self) -> GatewayLagsClient<Connection> {
         GatewayLagsClient::new(self.channel.clone())
+    }
+
+    pub(crate) fn ping(&self) -> GatewayPingClient<Connection> {
+        GatewayPingClient::new(self.channel.clone())
     }
 
     pub(crate) fn fabric(&self) -> GatewayFabricClient<Connection> {

@@ -53,6 +53,12 @@ pub const CAPTURE_DEFAULT: Duration = Duration::from_secs(60);
 /// Maximum duration of a capture.
 pub const CAPTURE_LONGEST: Duration = Duration::from_secs(24 * 3600);
 
+/// Default wait for the replies to a round of pings.
+pub const PING_WAIT_DEFAULT: Duration = Duration::from_secs(1);
+
+/// Maximum wait for the replies to a round of pings. It fits into the half of [`RELAY_TIME`] that no queue may take.
+pub const PING_WAIT_LONGEST: Duration = Duration::from_secs(2);
+
 /// Maximum number of concurrent connections per listener.
 pub const CONNECTIONS: usize = 1024;
 

@@ -92,6 +92,7 @@ fn descriptor_set_includes_imported_files_and_every_service() {
         "GatewayFabric",
         "GatewayInterfaces",
         "GatewayLags",
+        "GatewayPing",
         "GatewayReadiness",
         "GatewayState",
         "GatewaySuppression",

@@ -1,4 +1,4 @@
-//! ICMP (RFC 792, RFC 1191) and ICMPv6 (RFC 4443): echo and packet-too-big messages.
+//! ICMP (RFC 792, RFC 1191) and ICMPv6 (RFC 4443): echo messages, and the errors that routers report.
 
 use std::net::IpAddr;
 
@@ -43,6 +43,13 @@ pub enum Message<'p> {
         /// The destination of the oversized packet.
         destination: IpAddr,
     },
+    /// One of our packets could not be delivered, for a reason other than its size.
+    Unreachable {
+        /// The reason. ICMP and ICMPv6 number them differently.
+        code: u8,
+    },
+    /// The hop limit of one of our packets ran out.
+    TimeExceeded,
 }
 
 impl<'p> Message<'p> {
@@ -62,6 +69,8 @@ impl<'p> Message<'p> {
                     mtu: u32::from(u16_at(bytes, 6)?),
                     destination: IpAddr::V4(array::<4>(data, 16)?.into()),
                 }),
+                (3, _) => Some(Self::Unreachable { code }),
+                (11, _) => Some(Self::TimeExceeded),
                 _ => None,
             }
         } else {
@@ -75,6 +84,8 @@ impl<'p> Message<'p> {
                     let destination = IpAddr::V6(array::<16>(data, 24)?.into());
                     Some(Self::TooBig { mtu: id, destination })
                 }
+                (1, _) => Some(Self::Unreachable { code }),
+                (3, _) => Some(Self::TimeExceeded),
                 _ => None,
             }
         }

@@ -32,6 +32,7 @@ mod lags;
 mod lldp;
 mod notes;
 mod offline;
+mod ping;
 mod port_host;
 mod ports;
 mod ready;
@@ -103,6 +104,7 @@ async fn run_online<W: Write>(
         Command::Top(given) => top::run(&client, &given, out).await,
         Command::Tunnels(given) => tunnels::run(&client, given, out).await,
         Command::Underlay(given) => underlay::run(&client, &given, out).await,
+        Command::Ping(given) => ping::run(&client, &given, out).await,
         Command::Drops(given) => drops::run(&client, given, out).await,
         Command::Trace(given) => trace::run(&client, &given, out).await,
         Command::Events(given) => events::run(&client, given, out).await,

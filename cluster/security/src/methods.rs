@@ -123,6 +123,12 @@ macro_rules! method_table {
 
             "/sluice.v1.GatewayTrace/TraceFrame" => Viewer, Relayed;
 
+            // `Ping` needs the provisioner role because it sends packets.
+            "/sluice.v1.GatewayPing/Ping" => Provisioner, Relayed, audit: {
+                v1::PingRequest;
+                v1::PingResponse, |it| named("addresses", &it.address);
+            };
+
             "/sluice.v1.GatewayEvents/ListEvents" => Viewer, Relayed,
                 rest: (Get "/v1/events", ListEventsRequest -> ListEventsResponse);
             "/sluice.v1.GatewayEvents/WatchEvents" => Viewer, Local;
@@ -255,7 +261,7 @@ macro_rules! method_table {
 pub enum Relaying {
     /// Only the member that the client is connected to serves the method.
     Local,
-    /// The method can be relayed. It must be unary and read-only, and report on the host that it runs on.
+    /// The method can be relayed. It must be unary, change nothing, and report on the host that it runs on.
     Relayed,
     /// The method can be relayed, and answers with a stream. It must change nothing, and send its first message at once.
     Streamed,
@@ -338,14 +344,15 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn relayed_methods_are_unary_and_need_only_the_viewer_role() {
+    fn relayed_methods_are_unary_and_except_for_ping_need_only_the_viewer_role() {
         let descriptors = described(proto::DESCRIPTORS);
 
         for method in METHODS.iter().filter(|method| is_relayed(method.path)) {
             let rpc = &descriptors[method.path];
 
             assert!(!rpc.client_streaming() && !rpc.server_streaming(), "{}", method.path);
-            assert_eq!(method.role, ApiRole::Viewer, "{}", method.path);
+            let is_ping = method.path == "/sluice.v1.GatewayPing/Ping";
+            assert_eq!(method.role == ApiRole::Viewer, !is_ping, "{}", method.path);
         }
     }
 

@@ -25,6 +25,7 @@ use proto::v1::gateway_events_server::GatewayEventsServer;
 use proto::v1::gateway_fabric_server::GatewayFabricServer;
 use proto::v1::gateway_interfaces_server::GatewayInterfacesServer;
 use proto::v1::gateway_lags_server::GatewayLagsServer;
+use proto::v1::gateway_ping_server::GatewayPingServer;
 use proto::v1::gateway_recovery_server::GatewayRecoveryServer;
 use proto::v1::gateway_state_server::GatewayStateServer;
 use proto::v1::gateway_suppression_server::GatewaySuppressionServer;
@@ -35,14 +36,14 @@ use crate::api::interfaces::{Configured, InterfaceService, Registry};
 use crate::api::local_host::Local;
 use crate::api::reload::Reloader;
 use crate::api::service::{
-    CaptureService, CounterService, EventService, FabricService, LagService, RecoveryService,
+    CaptureService, CounterService, EventService, FabricService, LagService, PingService, RecoveryService,
     StateService, SuppressionService, TraceService,
 };
 use crate::control::ControlHandle;
 use crate::state::Shared;
 
 /// Names of the gateway's gRPC services.
-const SERVICES: [&str; 10] = [
+const SERVICES: [&str; 11] = [
     "sluice.v1.GatewayCapture",
     "sluice.v1.GatewayState",
     "sluice.v1.GatewayEvents",
@@ -52,6 +53,7 @@ const SERVICES: [&str; 10] = [
     "sluice.v1.GatewayTrace",
     "sluice.v1.GatewayCounters",
     "sluice.v1.GatewayLags",
+    "sluice.v1.GatewayPing",
     "sluice.v1.GatewayRecovery",
 ];
 /// Retry interval for a remote listener that cannot start yet. Short, because clients use the API right after joining
@@ -103,6 +105,7 @@ pub async fn serve(
         let fabric = FabricService::new(Arc::clone(&readers), config.clone());
         let recovery = RecoveryService::new(recovery, config.clone());
         let lags = LagService::new(Arc::clone(&readers));
+        let ping = PingService::new(Arc::clone(&readers), config.clone());
         let state = StateService::new(readers, control, config.clone(), Arc::clone(&registry));
         let interfaces = InterfaceService::new(Arc::clone(&registry), config.clone());
         cluster::add_services!(
@@ -113,6 +116,7 @@ pub async fn serve(
             GatewayCountersServer::new(counters),
             GatewayFabricServer::new(fabric),
             GatewayLagsServer::new(lags),
+            GatewayPingServer::new(ping),
             GatewayRecoveryServer::new(recovery),
             GatewayInterfacesServer::new(interfaces),
             GatewaySuppressionServer::new(suppression),

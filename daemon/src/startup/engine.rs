@@ -444,6 +444,7 @@ fn spawn_protocols(
         leases: Arc::clone(leases),
         board: Arc::clone(&shared.protocols),
         requests: Arc::clone(&shared.suppression),
+        pings: Arc::clone(&shared.pings),
     };
     protocols::spawn(parts).map_err(|why| error(&why))
 }

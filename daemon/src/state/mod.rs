@@ -15,6 +15,7 @@ pub mod learning_lag;
 pub mod lint_cache;
 pub mod lldp;
 pub mod peers;
+pub mod ping;
 pub mod ports;
 pub mod protocols;
 pub mod rates;
@@ -296,6 +297,8 @@ pub struct Shared {
     pub protocols: Arc<ProtocolState>,
     /// Requests to the protocol thread about ARP and ND suppression.
     pub suppression: Arc<Inbox<suppression::Request>>,
+    /// Requests to the protocol thread for pings.
+    pub pings: Arc<Inbox<ping::Request>>,
     /// State of the zone's controller.
     pub fabric: fabric::FabricState,
     /// Histograms of programming and takeover durations.
@@ -334,6 +337,7 @@ impl Shared {
             baselines: Mutex::default(),
             protocols,
             suppression: Arc::default(),
+            pings: Arc::default(),
             fabric,
             timings: Timings::default(),
             programmed,

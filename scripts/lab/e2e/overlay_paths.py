@@ -45,6 +45,7 @@ class Scene:
         self.guests = lab.namespace("guests")
         self.gateways = [self._gateway(lab, number) for number in (1, 2)]
         self._round = 0
+        self.last_ping = ""
         for gateway in self.gateways:
             gateway.wait_ready()
 
@@ -77,6 +78,15 @@ class Scene:
             return [(hop.get("state"), hop.get("inUse", False)) for hop in hops]
         return bool(wait_until(lambda: paths() == [(f"STATE_{state}", state == "UP") for state in states], PATIENCE, 0.1))
 
+    def pings(self, target: str, *options: str, outcomes: list[str], code: int = 12) -> bool:
+        """Whether a ping from gw-1 comes to have these outcomes, one for each path, and this exit code."""
+        def holds() -> bool:
+            done = self.gateways[0].cli("ping", target, "-c", "1", "-W", "500ms", "-o", "json", *options, check=False)
+            paths = json.loads(done.stdout or "{}").get("paths", [])
+            self.last_ping = done.stdout + done.stderr
+            return done.returncode == code and [path["results"][0]["outcome"].removeprefix("OUTCOME_") for path in paths] == outcomes
+        return bool(wait_until(holds, PATIENCE, 0.2))
+
     def all_flows_arrive(self) -> bool:
         """Whether a round of frames from gw-1 to gw-2, one for each flow, comes to arrive whole."""
         with contextlib.closing(Port(self.guests, "gw-1")) as near, contextlib.closing(Port(self.guests, "gw-2")) as far:
@@ -93,14 +103,26 @@ class Scene:
             return bool(wait_until(is_whole, PATIENCE))
 
 
+def _pings(report: Report, scene: Scene) -> None:
+    report.check("`sluice ping` passes on both paths with the links' MTU",
+                 scene.pings("gw-2", "--mtu", str(_MTU), outcomes=["REPLY"] * 2, code=0), scene.last_ping)
+    for claim, arguments, outcomes in (
+            ("one byte more exceeds it", ("gw-2", "-s", str(_MTU - 47)), ["EXCEEDS_LINK_MTU"] * 2),
+            ("the routers report an address without a route", (_address(98, 1),), ["UNREACHABLE"] * 2),
+            ("an absent neighbour is unresolved", (_address(10, 7),), ["UNRESOLVED"])):
+        report.check(claim, scene.pings(*arguments, outcomes=outcomes), scene.last_ping)
+
+
 def run(report: Report) -> None:
     report.title("Two uplinks, over IPv6")
     with Lab() as lab:
         scene = Scene(lab)
         gateway = scene.gateways[0]
         report.check("flows use both paths", scene.has_paths(1, "UP", "UP") and scene.all_flows_arrive(), gateway.peers())
+        _pings(report, scene)
         scene.cut(0, 2)
         report.check("gw-1 leaves the path that drops its packets", scene.has_paths(1, "LOST", "UP"), gateway.peers())
+        report.check("`sluice ping` shows which path loses", scene.pings("gw-2", outcomes=["SILENCE", "REPLY"]), scene.last_ping)
         report.check("every flow arrives by the other", scene.all_flows_arrive())
         report.check("gw-2, whose packets pass, keeps both paths", scene.has_paths(2, "UP", "UP"), scene.gateways[1].peers())
         message = f"the path by {_address(10, 254)} on %up0 does not reach gw-2"

@@ -255,6 +255,7 @@ impl Machine {
     fn schedule_all(&mut self) {
         self.schedule.clear();
         self.schedule.set(Timer::Reach, self.reach.due);
+        self.schedule.set(Timer::Ping, self.pings.due());
         self.schedule_memberships();
         for ((link, ip), address) in self.announcer.iter() {
             self.schedule.set(Timer::Announce(*link, *ip), address.due());

@@ -1,10 +1,13 @@
-//! Replies to pings (RFC 792, RFC 4443 section 4.2), so that operators can check an endpoint with `ping`, and peers can
-//! find their path MTU.
+//! Builds pings and replies to them (RFC 792, RFC 4443 section 4.2), so that operators can check an endpoint with `ping`,
+//! and peers can find their path MTU.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use wire::icmp;
 use wire::ip::{Packet, is_host_address};
+
+use super::path_mtu::Ping;
 
 /// Minimum average interval between echo replies: 1000 per second.
 const INTERVAL: Duration = Duration::from_millis(1);
@@ -50,4 +53,15 @@ impl Responder {
         self.clock = clock;
         icmp::echo((request.destination, request.source), true, id, data)
     }
+}
+
+/// Returns the bytes of the IP and ICMP headers of a ping to `to`.
+pub const fn ping_header_len(to: IpAddr) -> u16 {
+    if to.is_ipv4() { 20 + 8 } else { 40 + 8 }
+}
+
+/// Builds an echo request of the ping's IP packet size, with zeros as data.
+pub(super) fn request((from, to): (IpAddr, IpAddr), ping: Ping) -> Option<Vec<u8>> {
+    let data = vec![0; usize::from(ping.size.saturating_sub(ping_header_len(to)))];
+    icmp::echo((from, to), false, ping.id, &data)
 }

@@ -1,6 +1,7 @@
 //! Sends and receives [host messages](wire::host_message), regardless of the BFD state, and also to addresses that are
 //! not peers.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -52,6 +53,11 @@ impl Messages {
         self.vteps.clone_from(&table.vteps);
         self.routes.clone_from(&table.routes);
     }
+
+    /// Returns this host's VTEP address of the same IP version as `to`.
+    pub(super) fn vtep_for(&self, to: IpAddr) -> Option<IpAddr> {
+        self.vteps.iter().find(|vtep| vtep.is_ipv4() == to.is_ipv4()).copied()
+    }
 }
 
 impl Machine {
@@ -72,11 +78,11 @@ impl Machine {
                     peer.paths.iter().filter(|path| path.is_used || spread == Spread::AllPaths);
                 paths.map(|path| path.table.clone()).collect()
             }
-            None => self.route(to),
+            None => self.route_or_routers(to),
         };
         paths.sort_by_key(|path| (!self.net.is_resolved(path), self.net.is_silent(path)));
         paths.truncate(if spread == Spread::OnePath { 1 } else { Route::MAX_NEXT_HOPS });
-        let vtep = self.messages.vteps.iter().find(|vtep| vtep.is_ipv4() == to.is_ipv4()).copied();
+        let vtep = self.messages.vtep_for(to);
         for path in &paths {
             let from = vtep.or_else(|| self.net.link(path.link)?.source_for(to));
             let packet = from.and_then(|from| host_message::build((from, to), carrier, payload));
@@ -91,16 +97,30 @@ impl Machine {
 
     /// Returns the paths to an address that is not a peer. A controller supplies routes only for peers, so their
     /// routers are the last resort.
-    fn route(&self, to: IpAddr) -> Vec<PathTable> {
+    fn route_or_routers(&self, to: IpAddr) -> Vec<PathTable> {
+        let paths = self.route(to, &[]);
+        let routers = self.net.routers.iter().map(|&(link, next_hop)| PathTable { link, next_hop });
+        if paths.is_empty() { routers.collect() } else { paths }
+    }
+
+    /// Returns the paths to an address, chosen as the compiler does for a peer: a link's prefix, or else the longest
+    /// route with a usable next hop. A static route wins over one of the same length in `learned`.
+    pub(super) fn route(&self, to: IpAddr, learned: &[(u8, Vec<PathTable>)]) -> Vec<PathTable> {
         if let Some(path) = self.connected(to) {
             return vec![path];
         }
-        let usable = self.messages.routes.iter().filter_map(|route| {
+        let configured = self.messages.routes.iter().filter(|route| route.to.contains(&to));
+        let configured = configured.map(|route| {
             let paths: Vec<_> = route.via.iter().filter_map(|via| self.connected(*via)).collect();
-            (route.to.contains(&to) && !paths.is_empty()).then_some((route.to.prefix_len(), paths))
+            (route.to.prefix_len(), paths)
         });
-        let routers = self.net.routers.iter().map(|&(link, next_hop)| PathTable { link, next_hop });
-        usable.max_by_key(|(len, _)| *len).map_or_else(|| routers.collect(), |(_, paths)| paths)
+        let has_carrier =
+            |path: &&PathTable| self.net.link(path.link).is_some_and(|link| link.has_carrier);
+        let learned = learned
+            .iter()
+            .map(|(len, paths)| (*len, paths.iter().filter(has_carrier).cloned().collect()));
+        let usable = configured.chain(learned).filter(|(_, paths)| !paths.is_empty());
+        usable.min_by_key(|(len, _)| Reverse(*len)).map(|(_, paths)| paths).unwrap_or_default()
     }
 
     /// The path to an address in the prefix of a link with carrier.

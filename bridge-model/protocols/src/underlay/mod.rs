@@ -40,6 +40,7 @@ mod next_hop_watch;
 mod path_health;
 mod path_mtu;
 mod peer;
+mod ping;
 mod quote;
 mod random;
 mod reach;
@@ -47,7 +48,9 @@ mod receive;
 mod schedule;
 mod view;
 
+pub use echo::ping_header_len;
 pub use messages::Spread;
+pub use ping::{PingOutcome, PingRefusal, PingRequest, PingRound};
 pub use view::{
     BfdView, Hops, NeighborState, NeighborView, PathMtuState, PathMtuView, PathState, PathView,
     PeerView,
@@ -61,6 +64,7 @@ use membership::Membership;
 use messages::Messages;
 use net::Net;
 use peer::Peer;
+use ping::Pings;
 use random::Random;
 use reach::Reach;
 use schedule::Schedule;
@@ -138,6 +142,13 @@ pub enum Action {
         /// The payload that the sender passed to [`Machine::send_message`].
         payload: Vec<u8>,
     },
+    /// A round of [`Machine::ping`] has ended.
+    Pinged {
+        /// The ID of the round.
+        id: u64,
+        /// The outcome on each of its paths, in their order.
+        outcomes: Vec<PingOutcome>,
+    },
     /// Another host uses one of our addresses. Reported at most every ten seconds per address.
     Conflict {
         /// The link on which the conflict was seen.
@@ -172,6 +183,7 @@ pub struct Machine {
     /// The shortest interval between two rounds of pings on the paths of a peer.
     min_ping_interval: Duration,
     messages: Messages,
+    pings: Pings,
     reach: Reach,
     schedule: Schedule<Timer>,
 }
@@ -198,6 +210,8 @@ enum Timer {
     Leaving(IpAddr),
     /// The test whether any next hop replies.
     Reach,
+    /// The earliest deadline of an operator's pings.
+    Ping,
 }
 
 impl Machine {
@@ -217,6 +231,7 @@ impl Machine {
             idle: BTreeSet::new(),
             min_ping_interval: Duration::ZERO,
             messages: Messages::default(),
+            pings: Pings::default(),
             reach: Reach::default(),
             schedule: Schedule::default(),
         }
@@ -244,6 +259,7 @@ impl Machine {
                 Timer::Path(peer, path) => self.path_tick(now, peer, path),
                 Timer::Leaving(remote) => self.leaving_tick(now, remote),
                 Timer::Reach => self.reach_tick(now),
+                Timer::Ping => self.pings.tick(now, &mut self.net),
             };
             self.schedule.set(timer, next.map(|next| next.max(now + STEP)));
         }

@@ -6,9 +6,8 @@ use std::time::Duration;
 use bridge_model::compile::{Encapsulation, PathTable, PeerTable};
 use bridge_model::types::Name;
 use wire::bfd::{Control, PathTrailer, Trailer};
-use wire::icmp;
-use wire::ip::{IPV4_HEADER_LEN, IPV6_HEADER_LEN};
 
+use super::echo;
 use super::liveness::Watch;
 use super::multipath::Probing;
 use super::net::{LinkKey, Net};
@@ -16,9 +15,6 @@ use super::path_health::PathHealth;
 use super::path_mtu::{PathMtu, Ping};
 use super::random::Random;
 use super::view::{Hops, PathMtuState, PathMtuView, PathState, PathView, PeerView};
-
-/// The length of an ICMP echo header in bytes.
-const ECHO_HEADER_LEN: usize = 8;
 
 /// One path to a peer.
 #[derive(Clone, Debug)]
@@ -186,9 +182,7 @@ impl Peer {
 
     /// Builds a ping of the given IP packet size, with zeros as data.
     pub(super) fn ping(&self, ping: Ping) -> Option<Vec<u8>> {
-        let ip = if self.remote.is_ipv4() { IPV4_HEADER_LEN } else { IPV6_HEADER_LEN };
-        let data = vec![0; usize::from(ping.size).checked_sub(ip + ECHO_HEADER_LEN)?];
-        icmp::echo((self.ping_source, self.remote), false, ping.id, &data)
+        echo::request((self.ping_source, self.remote), ping)
     }
 
     pub(super) fn view(&self) -> PeerView {

@@ -58,30 +58,29 @@ impl<'p> Quote<'p> {
         }
     }
 
+    /// Returns the identifier of the quoted packet, if it is an echo request.
+    pub(super) fn ping_id(&self) -> Option<u32> {
+        let [kind, code, _, _, id @ ..] = *self.payload;
+        let request =
+            if self.source.is_ipv4() { (PROTOCOL_ICMP, 8, 0) } else { (PROTOCOL_ICMPV6, 128, 0) };
+        ((self.protocol, kind, code) == request).then_some(u32::from_be_bytes(id))
+    }
+
     /// Classifies the quoted packet; `None` unless we send such packets to `peer`.
     pub(super) fn of(&self, peer: &Peer) -> Option<Quoted> {
         if ![peer.local, peer.ping_source].contains(&self.source) || self.destination != peer.remote
         {
             return None;
         }
-        let [kind, code, to @ ..] = *self.payload;
-        let [port_high, port_low, ..] = to;
-        let port = u16::from_be_bytes([port_high, port_low]);
-        let [.., a, b, c, d] = *self.payload;
+        let port = u16::from_be_bytes([self.payload[2], self.payload[3]]);
         match self.protocol {
-            PROTOCOL_ICMP if self.source.is_ipv4() && (kind, code) == (8, 0) => {
-                Some(Quoted::Ping(u32::from_be_bytes([a, b, c, d])))
-            }
-            PROTOCOL_ICMPV6 if self.source.is_ipv6() && (kind, code) == (128, 0) => {
-                Some(Quoted::Ping(u32::from_be_bytes([a, b, c, d])))
-            }
             PROTOCOL_UDP => {
                 let is_tunnel = matches!(peer.encapsulation, Encapsulation::Vxlan { port: ours, .. } if ours == port);
                 let is_bfd = matches!(port, PORT_SINGLE_HOP | PORT_MULTIHOP);
                 (is_tunnel || is_bfd).then_some(Quoted::Traffic)
             }
             PROTOCOL_GRE => (peer.encapsulation == Encapsulation::Gre).then_some(Quoted::Traffic),
-            _ => None,
+            _ => self.ping_id().map(Quoted::Ping),
         }
     }
 }

@@ -21,7 +21,7 @@ use wire::neighbor::{
 use super::discovery::NeighborMessage;
 use super::net::Owner;
 use super::quote::{Quote, Quoted};
-use super::{Action, Machine, Timer, discovery};
+use super::{Action, Machine, PingOutcome, Timer, discovery};
 
 /// Minimum length in bytes of a packet that may have been truncated before it reached this machine. A shorter packet
 /// that falls short of its length field is malformed.
@@ -94,6 +94,7 @@ impl Machine {
             }
             if let Some(mac) = info.mac {
                 self.message_hop_resolved(now, (link, ip), mac);
+                self.pings.hop_resolved(now, (link, ip), mac, &mut self.net);
             }
             let is_new = self.change_next_hop(now, (link, ip), |machine| {
                 machine.net.record_neighbor(now, (link, ip), &info, &mut machine.random)
@@ -181,8 +182,23 @@ impl Machine {
                     self.net.send_packet_to(link, from, &answer);
                 }
             }
-            Some(Message::EchoReply { id, .. }) => self.handle_echo_reply(now, packet, id),
-            Some(Message::TooBig { mtu, .. }) => self.too_big(now, packet, mtu),
+            Some(Message::EchoReply { id, .. }) => {
+                self.pings.reply(now, packet, id, &mut self.net);
+                self.handle_echo_reply(now, packet, id);
+            }
+            Some(Message::TooBig { mtu, .. }) => {
+                let outcome = PingOutcome::TooBig { from: packet.source, mtu };
+                self.pings.error(packet, outcome, &mut self.net);
+                self.too_big(now, packet, mtu);
+            }
+            Some(Message::Unreachable { code }) => {
+                let outcome = PingOutcome::Unreachable { from: packet.source, code };
+                self.pings.error(packet, outcome, &mut self.net);
+            }
+            Some(Message::TimeExceeded) => {
+                let outcome = PingOutcome::TimeExceeded { from: packet.source };
+                self.pings.error(packet, outcome, &mut self.net);
+            }
             None => {}
         }
     }

@@ -14,6 +14,7 @@
 //! that BFD intervals of 10 ms hold during compiles.
 
 mod lags;
+mod ping;
 mod poll_barrier;
 mod suppression;
 mod switchover;
@@ -251,6 +252,8 @@ pub struct Parts {
     pub board: Arc<ProtocolState>,
     /// API requests for ARP and ND suppression.
     pub requests: Arc<Inbox<Request>>,
+    /// API requests for pings.
+    pub pings: Arc<Inbox<crate::state::ping::Request>>,
 }
 
 /// The control thread's handle to the protocol thread.

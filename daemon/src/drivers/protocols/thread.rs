@@ -16,6 +16,7 @@ use protocols::underlay::Spread;
 use rtrb::Consumer;
 
 use super::lags::{Lags, Outgoing};
+use super::ping::Pings;
 use super::poll_barrier::PollBarrier;
 use super::suppression::Suppression;
 use super::timing::Lateness;
@@ -74,11 +75,11 @@ impl Thread {
         orders: Arc<Inbox<Order>>,
         reports: mpsc::Sender<Report>,
     ) -> Self {
-        let Parts { clock, seed, links, live, rings, originators, facts, leases, board, requests } =
+        let Parts { clock, seed, links, live, rings, originators, facts, leases, board, requests, pings } =
             parts;
         let mut thread = Self {
             clock,
-            underlay: Underlay::new(seed, reports.clone()),
+            underlay: Underlay::new(seed, reports.clone(), Pings::new(pings)),
             suppression: Suppression::new(Arc::clone(&live), requests),
             facts: Facts::default(),
             links,
@@ -116,6 +117,7 @@ impl Thread {
             let frames = self.take_frames();
             self.exchange_digests(self.clock.now());
             self.send_messages();
+            self.send_pings();
             self.transmitter.announce();
             self.suppression.serve(self.clock.now());
             self.follow_time();
@@ -368,6 +370,12 @@ impl Thread {
             self.underlay.machine.send_message(now, to, &payload, spread);
             self.act(now);
         }
+    }
+
+    fn send_pings(&mut self) {
+        let now = self.clock.now();
+        self.underlay.begin_pings(now, &self.facts);
+        self.act(now);
     }
 
     /// Sends the queued LACP frames, and passes LAG reports to the control thread.

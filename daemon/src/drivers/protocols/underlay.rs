@@ -15,6 +15,7 @@ use protocols::underlay::{Action, Machine};
 use wire::ethernet::ADDRESSES_LEN;
 
 use super::lags::Lags;
+use super::ping::Pings;
 use super::transmitter::Transmitter;
 use super::{Facts, Report};
 use crate::drivers::failover::LeaseKeeper;
@@ -38,10 +39,11 @@ pub(super) struct Underlay {
     idle_hosts: Arc<BTreeSet<Name>>,
     pub(super) conflicts: Vec<Conflict>,
     reports: mpsc::Sender<Report>,
+    pings: Pings,
 }
 
 impl Underlay {
-    pub(super) fn new(seed: u64, reports: mpsc::Sender<Report>) -> Self {
+    pub(super) fn new(seed: u64, reports: mpsc::Sender<Report>, pings: Pings) -> Self {
         Self {
             machine: Machine::new(seed),
             egress: Vec::new(),
@@ -51,6 +53,7 @@ impl Underlay {
             idle_hosts: Arc::default(),
             conflicts: Vec::new(),
             reports,
+            pings,
         }
     }
 
@@ -131,6 +134,11 @@ impl Underlay {
         has_changed
     }
 
+    /// Begins the pings that the API has requested.
+    pub(super) fn begin_pings(&mut self, now: Duration, facts: &Facts) {
+        self.pings.begin(now, &mut self.machine, (facts, &self.egress));
+    }
+
     pub(super) fn expire_conflicts(&mut self, now: Duration) {
         self.conflicts.retain(|conflict| now.saturating_sub(conflict.at) < CONFLICT_SHOWN);
     }
@@ -171,6 +179,7 @@ impl Underlay {
                 }
                 Action::PathMtu { name, mtu } => self.report(Report::PathMtu { name, mtu }),
                 Action::Message { from, payload } => keeper.receive_underlay(from, &payload),
+                Action::Pinged { id, outcomes } => self.pings.finish(id, outcomes),
                 Action::Conflict { link, address, mac } => {
                     let Some(Some((_, link))) = facts.ports.get(link.index()) else {
                         continue;

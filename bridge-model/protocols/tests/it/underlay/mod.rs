@@ -9,6 +9,7 @@ mod messages;
 mod multipath;
 mod neighbor;
 mod path_mtu;
+mod ping;
 mod properties;
 mod reach;
 mod recovery;
