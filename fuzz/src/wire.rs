@@ -17,6 +17,7 @@ use wire::{bfd, bpdu, checksum, icmp, lacpdu, lldp, reserved, text, tunnel};
 /// Checks that no parser panics on any frame, and that parsed messages round-trip through their builders.
 pub fn wire(frame: &[u8]) {
     let _ = text::describe(frame);
+    let _ = text::decapsulate(frame, &[4789]);
     let _ = inner::flow_hash(frame);
     filter(frame);
     let Ok(header) = Header::parse(frame) else { return };

@@ -17,7 +17,7 @@ pub const DEFAULT_PORT: u16 = 4789;
 const VXLAN: [u8; 8] = [0x08, 0, 0, 0, 0, 0, 0, 0xff];
 const GRE: [u8; 8] = [0x20, 0, 0x65, 0x58, 0xff, 0, 0, 0];
 /// Ethernet header of a message: nearest-bridge destination, invalid all-zero source, and the local experimental type.
-const ETHERNET: [u8; 14] = [0x01, 0x80, 0xc2, 0, 0, 0x0e, 0, 0, 0, 0, 0, 0, 0x88, 0xb5];
+pub const ETHERNET: [u8; 14] = [0x01, 0x80, 0xc2, 0, 0, 0x0e, 0, 0, 0, 0, 0, 0, 0x88, 0xb5];
 /// CS6, network control (RFC 4594 section 3.1).
 const DSCP: u8 = 48;
 const TTL: u8 = 64;

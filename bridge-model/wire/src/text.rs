@@ -5,11 +5,13 @@
 //! etherparse does not support, are decoded here.
 
 mod network;
+mod tunnel;
 
 use std::fmt::Write as _;
 
 use etherparse::{EtherType, Ethernet2Header, SingleVlanHeader};
 
+pub use self::tunnel::decapsulate;
 use crate::ethernet::MIN_ETHER_TYPE;
 use crate::types::MacAddr;
 

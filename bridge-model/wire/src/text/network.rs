@@ -132,7 +132,7 @@ fn with_ports(name: &str, bytes: &[u8]) -> String {
     let hint = match (name, source.min(destination), source.max(destination)) {
         ("UDP", 67, 68) => " (DHCP)",
         ("UDP", 546, 547) => " (DHCPv6)",
-        ("UDP", _, 4789) => " (VXLAN)",
+        ("UDP", ..) if destination == 4789 => " (VXLAN)",
         ("UDP" | "TCP", 53, _) => " (DNS)",
         ("UDP", 5353, 5353) => " (mDNS)",
         ("UDP", 1900, _) | ("UDP", _, 1900) => " (SSDP)",

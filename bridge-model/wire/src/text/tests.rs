@@ -106,6 +106,28 @@ fn link_local_protocols_are_named() {
     check("0180c200000e 525400000001 88cc", "52:54:00:00:00:01 > 01:80:c2:00:00:0e LLDP");
 }
 
+#[test]
+fn tunnel_packet_yields_its_vni_or_key_and_the_inner_frame() {
+    let v4 = |fragment: &str, protocol: &str| {
+        format!("{ALL} 8100 0028 0800 45000554 0000{fragment} 40{protocol}0000 0a000001 0a000002")
+    };
+    let v6 = format!("{ALL} 86dd 60000000 0540 11 40 {0}01 {0}02", "00".repeat(15));
+    let vxlan = |port: &str| format!("ef91 {port} 0540 0000 08000000 00138900");
+    for (outer, header, expected) in [
+        (v4("4000", "11"), vxlan("2118"), Some("VNI 5001")),
+        (v4("2000", "11"), vxlan("2118"), Some("VNI 5001")),
+        (v6, vxlan("2118"), Some("VNI 5001")),
+        (v4("4000", "2f"), "2000 6558 80001389".to_owned(), Some("key 5001 mark 0x80")),
+        (v4("00b9", "11"), vxlan("2118"), None),
+        (v4("4000", "11"), vxlan("12b5"), None),
+    ] {
+        let frame = hex(&format!("{outer} {header} abcd"));
+
+        let expected = expected.map(|text| (text.to_owned(), &[0xab_u8, 0xcd][..]));
+        assert_eq!(decapsulate(&frame, &[8472]), expected, "{outer} {header}");
+    }
+}
+
 /// Generates bytes that resemble a frame often enough to reach the decoders.
 fn frames() -> impl Strategy<Value = Vec<u8>> {
     let ethertype = prop_oneof![

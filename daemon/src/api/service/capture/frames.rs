@@ -8,6 +8,7 @@ use bridge_model::types::MacAddr;
 use fwd::capture::{Event, Reader, Record};
 use fwd::counters::{Owner, PortSlot};
 use proto::v1::{self, TrafficDirection};
+use wire::host_message;
 use wire::reserved::PROBE;
 
 use super::request::Plan;
@@ -61,6 +62,8 @@ impl Frames {
         // Pair the wall clock with the workers' tick counter anew for each message, because DPDK knows the tick rate
         // only approximately.
         let (wall, ticks) = (shared.clock.system_time(), rte_rs::ticks());
+        let site = shared.site();
+        let vxlan_ports = &site.tables.underlay.vxlan_ports;
         let mut frames = Vec::new();
         let mut len = 0;
         while len < MESSAGE_BYTES
@@ -76,7 +79,7 @@ impl Frames {
             self.last_time = self.last_time.max(time);
             self.delivered += 1;
             len += bytes.len() + FRAME_OVERHEAD;
-            let summary = plan.with_summary.then(|| summarise(&bytes));
+            let summary = plan.with_summary.then(|| summarise(&bytes, vxlan_ports));
             frames.push(v1::CapturedFrame {
                 time: Some(timestamp(self.last_time)),
                 port: self.name(shared, record.port),
@@ -140,8 +143,20 @@ fn is_egress_drop(reason: DropReason) -> bool {
         || matches!(reason, DropReason::TunnelNoRoute | DropReason::NeighborUnresolved)
 }
 
-/// Returns a one-line summary of a frame. A probe is labelled as such instead of showing its envelope.
-fn summarise(bytes: &[u8]) -> String {
+/// Returns a one-line summary of a frame, and of the frame inside it if it is a tunnel packet.
+fn summarise(bytes: &[u8], vxlan_ports: &[u16]) -> String {
+    let outer = describe(bytes);
+    match wire::text::decapsulate(bytes, vxlan_ports) {
+        None => outer,
+        Some((_, inner)) if inner.starts_with(&host_message::ETHERNET) => {
+            format!("{outer} Sluice host message")
+        }
+        Some((header, inner)) => format!("{outer} {header}: {}", describe(inner)),
+    }
+}
+
+/// Describes one frame. A probe is labelled as such instead of showing its envelope.
+fn describe(bytes: &[u8]) -> String {
     let line = wire::text::describe(bytes);
     let is_probe = bytes.first_chunk().is_some_and(|mac| MacAddr::new(*mac) == PROBE);
     if is_probe
@@ -163,7 +178,22 @@ mod tests {
     fn summary_labels_probes_in_both_envelopes() {
         for envelope in [Envelope::Quiet, Envelope::Legacy] {
             let probe = envelope.frame(MacAddr::from_u64(0x0200_0000_0001), &[], &[0; 32]);
-            assert_eq!(summarise(&probe), "02:00:00:00:00:01 > 03:53:4c:50:52:42 Sluice probe");
+            assert_eq!(describe(&probe), "02:00:00:00:00:01 > 03:53:4c:50:52:42 Sluice probe");
         }
+    }
+
+    #[test]
+    fn summary_shows_the_vni_and_the_inner_frame() {
+        let (mac, ends) = (MacAddr::from_u64(1), ([10, 0, 0, 1].into(), [10, 0, 0, 2].into()));
+        let packet = host_message::build(ends, host_message::Carrier::Vxlan(4789), &[]).unwrap();
+        let mut frame = wire::ethernet::build(mac, mac, &[], 0x0800, &packet);
+        let outer = "IPv4 10.0.0.1 > 10.0.0.2 UDP 49152 > 4789 (VXLAN)";
+        assert!(summarise(&frame, &[4789]).ends_with(&format!("{outer} Sluice host message")));
+
+        frame[46..50].copy_from_slice(&[0, 0x13, 0x89, 0]);
+        frame[62..64].copy_from_slice(&[0x88, 0xcc]);
+
+        let inner = "VNI 5001: 00:00:00:00:00:00 > 01:80:c2:00:00:0e LLDP";
+        assert!(summarise(&frame, &[4789]).ends_with(&format!("{outer} {inner}")));
     }
 }
