@@ -35,6 +35,8 @@ pub enum Update {
     Route(IpNet, Vec<NextHop>),
     /// Reports whether the fabric can reach this host. An unreachable gateway yields its VLANs to a reachable one.
     Health(Health),
+    /// Counts the BGP sessions of the controller; `None` if they are not known.
+    Sessions(Option<Sessions>),
     /// Reports or clears a problem that the operator must fix.
     Problem {
         /// The problem's key. A later problem with the same subject replaces it.
@@ -51,6 +53,14 @@ pub struct RemoteMac {
     pub vteps: Vec<IpAddr>,
     /// The MAC's IP addresses, for ARP and ND suppression.
     pub ips: Vec<IpAddr>,
+}
+
+/// The numbers of a controller's BGP sessions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Sessions {
+    pub established: usize,
+    /// The sessions that are configured but not established.
+    pub down: usize,
 }
 
 /// The health of a controller. The text describes the fault.

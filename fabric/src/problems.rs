@@ -34,9 +34,6 @@ impl Fabric {
                 Some((Reason::ControllerDown, format!("control plane {source}: {why}")))
             }
         };
-        let reported = self.reported.range(..).map(|(subject, text)| format!("{subject}: {text}"));
-        let problems =
-            self.zone.problems.iter().chain(&self.derived.problems).cloned().chain(reported);
         let unknown = summary(self.unknown_vnis().map(|vni| vni.to_string()), ", ");
         let lasting =
             self.macs.contested.iter().filter(|(_, since)| now >= **since + DUPLICATE_AFTER);
@@ -45,7 +42,7 @@ impl Fabric {
             Some(format!("{mac} of VNI {vni} is both here and behind {vtep}"))
         });
         let others = [
-            (Reason::ControllerProblem, summary(problems, ". ")),
+            (Reason::ControllerProblem, self.problems()),
             (
                 Reason::FabricVniUnknown,
                 unknown.map(|vnis| format!("no bridge on this host has VNI {vnis}")),
@@ -60,6 +57,13 @@ impl Fabric {
         ];
         let others = others.into_iter().filter_map(|(reason, message)| Some((reason, message?)));
         health.into_iter().chain(others).collect()
+    }
+
+    /// Describes the problems that the operator must fix, if there are any.
+    pub fn problems(&self) -> Option<String> {
+        let reported = self.reported.range(..).map(|(subject, text)| format!("{subject}: {text}"));
+        let own = self.zone.problems.iter().chain(&self.derived.problems).cloned();
+        summary(own.chain(reported), ". ")
     }
 
     fn unknown_vnis(&self) -> impl Iterator<Item = Vni> {

@@ -13,7 +13,7 @@ use crate::facts::Facts;
 use crate::macs::Macs;
 use crate::outbox::Outbox;
 use crate::tunnels::Derived;
-use crate::{Event, Health, NextHop, RemoteMac, Site, Update, Zone, limits};
+use crate::{Event, Health, NextHop, RemoteMac, Sessions, Site, Update, Zone, limits};
 
 /// The state of one host in one zone. It outlives the sessions of its controller.
 #[derive(Debug)]
@@ -34,6 +34,7 @@ pub struct Fabric {
     pub(crate) outbox: Option<Outbox>,
     progress: Progress,
     health: Health,
+    sessions: Option<Sessions>,
     /// Whether `health` was set by an earlier session.
     is_health_inherited: bool,
 }
@@ -81,6 +82,7 @@ impl Fabric {
             outbox: None,
             progress: Progress::Starting,
             health: Health::Up,
+            sessions: None,
             is_health_inherited: false,
         }
     }
@@ -94,6 +96,7 @@ impl Fabric {
     /// Ends the session for the reason `why`. The controller's state stays in force.
     pub fn end_session(&mut self, why: &str) {
         self.outbox = None;
+        self.sessions = None;
         if !matches!(self.health, Health::Down(_)) {
             self.health = Health::Stale(sanitize(why));
         }
@@ -122,6 +125,7 @@ impl Fabric {
                     Health::Down(why) => Health::Down(sanitize(&why)),
                 };
             }
+            Update::Sessions(sessions) => self.sessions = sessions,
             Update::Problem { subject, message } => {
                 self.reported.set(sanitize(&subject), message.as_deref().map(sanitize));
             }
@@ -216,6 +220,11 @@ impl Fabric {
             (Progress::Starting, Health::Stale(why)) => Health::Down(why),
             (_, health) => health,
         }
+    }
+
+    /// Returns the numbers of BGP sessions, if the controller reports them.
+    pub const fn sessions(&self) -> Option<Sessions> {
+        self.sessions
     }
 
     /// Returns the sizes of the state.

@@ -25,6 +25,22 @@ tests:
           - {labels: '{alertname="SluiceDown"}', value: 1}
           - {labels: '{alertname="SluiceMemberUnreachable"}', value: 1}
 
+  - name: a BGP session that is down alerts only while another is established
+    interval: 1m
+    input_series:
+      - series: 'sluice_fabric_bgp_sessions{job="sluice", instance="a", host="gw-a", state="established"}'
+        values: 1x6 0x2
+      - series: 'sluice_fabric_bgp_sessions{job="sluice", instance="a", host="gw-a", state="down"}'
+        values: 1x6 2x2
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="SluiceBgpSessionDown"}', value: 1}
+      - expr: *firing
+        eval_time: 8m
+        exp_samples: []
+
   - name: a lost heartbeat path is one alert
     interval: 1m
     input_series:

@@ -273,6 +273,17 @@ groups:
             sluice status --host {{ $labels.host }}
             sluice ports --host {{ $labels.host }}
 
+      # The loss of the last session is CONTROLLER_DOWN.
+      - alert: SluiceBgpSessionDown
+        expr: sluice_fabric_bgp_sessions{state="down"} > 0 and ignoring (state) sluice_fabric_bgp_sessions{state="established"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "An EVPN session of {{ $labels.host }} is down"
+          description: "Its other sessions carry the routes. `show bgp summary failed` in its vtysh has the reason."
+          commands: |
+            sluice fabric --host {{ $labels.host }}
+
       # These two cover every condition that has no alert of its own, also those of later releases. A consequence
       # does not alert beside its cause, unless it is an error and the cause only a warning.
       - alert: SluiceError

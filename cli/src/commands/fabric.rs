@@ -65,6 +65,10 @@ async fn summary(host: &Client) -> Result<View<FabricStatus>, Failure> {
         "ROUTES",
         "WHY",
     ]);
+    let down = value.down_session_count.filter(|count| *count > 0);
+    let down = down.map(|count| format!("BGP sessions down: {count}"));
+    let why = [health.message.clone(), value.problems.clone(), down.unwrap_or_default()];
+    let why: Vec<String> = why.into_iter().filter(|text| !text.is_empty()).collect();
     table.row([
         value.zone.clone(),
         value.source.clone(),
@@ -75,7 +79,7 @@ async fn summary(host: &Client) -> Result<View<FabricStatus>, Failure> {
         format!("{}/{}", value.active_mac_count, value.remote_mac_count),
         value.local_mac_count.to_string(),
         value.route_count.to_string(),
-        health.message,
+        why.join(". "),
     ]);
     let names = value.site.iter().map(|_| format!("tunnelZones/{}", value.zone)).collect();
     Ok(View { body: body(&value, table), value, names, exit: Exit::Ok })

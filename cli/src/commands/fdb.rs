@@ -101,10 +101,11 @@ fn table(macs: &[Mac], wide: bool) -> Table {
     for entry in macs {
         let state = match entry.origin() {
             Origin::Static => "static",
+            Origin::Learned if !entry.controller.is_empty() => entry.controller.as_str(),
             Origin::Learned => "learned",
             Origin::Unspecified => "unknown",
         };
-        let idle = entry.idle_max.as_ref();
+        let idle = entry.idle_max.as_ref().filter(|_| entry.controller.is_empty());
         let mut cells = vec![
             entry.mac.clone(),
             entry.bridge.clone(),

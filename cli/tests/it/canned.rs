@@ -404,7 +404,7 @@ pub(crate) fn macs() -> Vec<Mac> {
         port: port.to_owned(),
         origin: mac::Origin::Learned.into(),
         idle_max: Some(span(idle)),
-        payload_vid: None,
+        ..Mac::default()
     };
     vec![
         Mac {

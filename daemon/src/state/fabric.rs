@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use bridge_model::compile::Learned;
-use bridge_model::topology::Tunnel;
-use fabric::{Hub, Zone};
+use bridge_model::topology::{ControlPlane, Tunnel};
+use bridge_model::types::Name;
+use fabric::{Counts, Fabric, Health, Hub, Sessions, Zone};
 use parking_lot::Mutex;
 
 use super::SiteView;
@@ -23,10 +24,34 @@ pub struct FabricState {
     pub refused: Mutex<Option<String>>,
     /// Current conditions of the fabric.
     pub conditions: Mutex<Vec<Condition>>,
+    /// The latest summary; `None` without a controller.
+    pub summary: Mutex<Option<Summary>>,
     /// Whether the host has a controller and it is down.
     pub is_down: Arc<AtomicBool>,
     /// Whether the daemon is about to stop.
     pub is_stopping: AtomicBool,
+}
+
+/// The controller's state and sizes, for readers that must not wait for the hub.
+#[derive(Clone, Debug)]
+pub struct Summary {
+    pub zone: Name,
+    pub source: ControlPlane,
+    pub health: Health,
+    pub sessions: Option<Sessions>,
+    pub counts: Counts,
+}
+
+impl Summary {
+    pub fn of(fabric: &Fabric) -> Self {
+        Self {
+            zone: fabric.site().zone.clone(),
+            source: fabric.zone().source,
+            health: fabric.health(),
+            sessions: fabric.sessions(),
+            counts: fabric.counts(),
+        }
+    }
 }
 
 impl FabricState {

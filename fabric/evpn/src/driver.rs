@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::io;
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -9,9 +10,10 @@ use fabric::Session;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use tokio::sync::mpsc::{self, Receiver};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use crate::adapter::{Adapter, Probe};
+use crate::adapter::Adapter;
 use crate::kernel::{Notice, Object, Request};
 use crate::netlink::{Backlog, Client, Monitor};
 use crate::vty;
@@ -28,9 +30,10 @@ const FIRST_REREAD: Duration = Duration::from_secs(5);
 /// reuses them.
 pub async fn run(session: Session, run_dir: PathBuf) -> io::Result<Infallible> {
     let (sender, probes) = mpsc::channel(1);
+    let (anycast, wanted) = watch::channel(None);
     tokio::select! {
-        never = vty::watch(&run_dir, sender) => match never {},
-        Err(error) = drive(&session, probes) => Err(io::Error::new(error.kind(), format!("netlink: {error}"))),
+        never = vty::watch(&run_dir, wanted, sender) => match never {},
+        Err(error) = drive(&session, &anycast, probes) => Err(io::Error::new(error.kind(), format!("netlink: {error}"))),
     }
 }
 
@@ -49,7 +52,7 @@ pub fn remove_mirror() -> io::Result<()> {
     client.execute(&requests)?.first().map_or(Ok(()), |(_, errno)| Err((*errno).into()))
 }
 
-async fn drive(session: &Session, mut probes: Receiver<Probe>) -> io::Result<Infallible> {
+async fn drive(session: &Session, anycast: &watch::Sender<Option<Ipv4Addr>>, mut probes: Receiver<vty::Answer>) -> io::Result<Infallible> {
     let started = Instant::now();
     let mut adapter = Adapter::default();
     let mut client = Client::open()?;
@@ -80,9 +83,13 @@ async fn drive(session: &Session, mut probes: Receiver<Probe>) -> io::Result<Inf
                 }
             }
             session.send(adapter.updates(started.elapsed()));
+            anycast.send_replace(adapter.anycast());
             tokio::select! {
                 events = session.events() => events.into_iter().for_each(|event| adapter.event(event)),
-                Some(probe) = probes.recv() => adapter.probe(started.elapsed(), probe),
+                Some((probe, unadvertised)) = probes.recv() => {
+                    adapter.probe(started.elapsed(), probe);
+                    adapter.record_unadvertised(unadvertised);
+                }
                 ready = monitor.readable() => {
                     ready?.clear_ready();
                     sleep(PAUSE).await;

@@ -1,8 +1,9 @@
-//! Queries FRR's BGP sessions on the sockets that `vtysh` uses. It stays in view mode, so it cannot change the
-//! configuration.
+//! Queries FRR's BGP sessions and the route of the anycast VTEP, on the sockets that `vtysh` uses. It stays in view
+//! mode, so it cannot change the configuration.
 
 use std::convert::Infallible;
 use std::io;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::sync::mpsc::Sender;
+use tokio::sync::watch::Receiver;
 use tokio::time::{sleep, timeout};
 
 use crate::adapter::{Neighbor, Probe};
@@ -20,17 +22,28 @@ const INTERVAL: Duration = Duration::from_millis(200);
 const TIMEOUT: Duration = Duration::from_secs(9);
 const MAX_ANSWER_LEN: usize = 16 << 20;
 
-/// Sends a probe result at every interval, and at once when an FRR daemon exits.
-pub(crate) async fn watch(run_dir: &Path, probes: Sender<Probe>) -> Infallible {
+/// The sockets of FRR's other routing daemons. If one runs, the anycast address need not be in BGP.
+const IGP_SOCKETS: [&str; 4] = ["ospfd.vty", "isisd.vty", "fabricd.vty", "ripd.vty"];
+
+/// A probe result, and the anycast address if FRR does not advertise it.
+pub(crate) type Answer = (Probe, Option<Ipv4Addr>);
+
+/// Sends a probe result at every interval, and at once when an FRR daemon exits. `anycast` has the address that FRR
+/// should advertise.
+pub(crate) async fn watch(
+    run_dir: &Path,
+    anycast: Receiver<Option<Ipv4Addr>>,
+    probes: Sender<Answer>,
+) -> Infallible {
     loop {
-        let Err(fault) = follow(run_dir, &probes).await;
+        let Err(fault) = follow(run_dir, &anycast, &probes).await;
         // A send error can be ignored: the receiver is dropped together with this future.
-        let _ = probes.send(Err(fault)).await;
+        let _ = probes.send((Err(fault), None)).await;
         sleep(INTERVAL).await;
     }
 }
 
-async fn follow(run_dir: &Path, probes: &Sender<Probe>) -> Result<Infallible, String> {
+async fn follow(run_dir: &Path, anycast: &Receiver<Option<Ipv4Addr>>, probes: &Sender<Answer>) -> Result<Infallible, String> {
     let mut zebra = Vty::connect(run_dir, "zebra").await?;
     let mut bgpd = Vty::connect(run_dir, "bgpd").await?;
     let evpn = zebra.query(b"show evpn json\0").await?;
@@ -40,7 +53,17 @@ async fn follow(run_dir: &Path, probes: &Sender<Probe>) -> Result<Infallible, St
     loop {
         let answer = bgpd.query(b"show bgp l2vpn evpn summary json\0").await?;
         // Without a BGP instance, some versions answer in plain text.
-        let _ = probes.send(Ok(neighbors(&answer).unwrap_or_default())).await;
+        let probe = Ok(neighbors(&answer).unwrap_or_default());
+        let mut unadvertised = *anycast.borrow();
+        if let Some(address) = unadvertised {
+            let command = format!("show bgp ipv4 unicast {address} json\0");
+            if has_own_path(&bgpd.query(command.as_bytes()).await?)
+                || IGP_SOCKETS.iter().any(|name| run_dir.join(name).exists())
+            {
+                unadvertised = None;
+            }
+        }
+        let _ = probes.send((probe, unadvertised)).await;
         tokio::select! {
             biased;
             _ = zebra.stream.read_u8() => return Err("FRR's zebra has exited; start FRR".into()),
@@ -91,15 +114,22 @@ fn fault(path: &Path, error: &io::Error) -> String {
     )
 }
 
-/// Parses the established sessions from the BGP summary of an address family.
+/// Parses the sessions from the BGP summary of an address family.
 pub(crate) fn neighbors(summary: &[u8]) -> Option<Vec<Neighbor>> {
     let summary: Value = serde_json::from_slice(summary).ok()?;
-    let peers =
-        summary["peers"].as_object()?.iter().filter(|(_, peer)| peer["state"] == "Established");
-    let neighbors = peers.map(|(name, peer)| Neighbor {
+    let neighbors = summary["peers"].as_object()?.iter().map(|(name, peer)| Neighbor {
         address: name.parse().ok(),
+        is_established: peer["state"] == "Established",
         received: peer["pfxRcd"].as_u64().unwrap_or(0),
         sent: peer["pfxSnt"].as_u64().unwrap_or(0),
     });
     Some(neighbors.collect())
+}
+
+/// Whether a route of the BGP table has a valid path that this router originates.
+pub(crate) fn has_own_path(route: &[u8]) -> bool {
+    let route: Value = serde_json::from_slice(route).unwrap_or_default();
+    let is_set = |path: &Value, key: &str| path[key].as_bool() == Some(true);
+    let mut paths = route["paths"].as_array().into_iter().flatten();
+    paths.any(|path| is_set(path, "valid") && is_set(path, "sourced"))
 }

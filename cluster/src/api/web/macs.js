@@ -45,8 +45,8 @@ function render(context, { mac, answers, at, entries, events }) {
     { title: "Host", cell: ({ host }) => host },
     { title: "Behind", cell: ({ port }) => port },
     { title: "VLAN", kind: "number", cell: ({ vid, payloadVid }) => vid ?? payloadVid },
-    { title: "Origin", cell: ({ origin }) => word(origin) },
-    { title: "Idle at most", kind: "number", cell: ({ idleMax }) => idleMax && duration(idleMax) },
+    { title: "Origin", cell: ({ origin, controller }) => controller || word(origin) },
+    { title: "Idle at most", kind: "number", cell: ({ idleMax, controller }) => !controller && idleMax && duration(idleMax) },
   ];
   const history = [
     { title: "Time", cell: ({ time }) => preciseClock(time) },

@@ -5,6 +5,7 @@
 //! after each step if another thread waits.
 
 mod conditions;
+mod fabric;
 mod host;
 mod links;
 mod macs;
@@ -54,5 +55,6 @@ fn add_host(scrape: &mut Scrape, shared: &Shared, requested: &VlanSet) {
     scrape.add(ports::FAMILIES, ports);
     scrape.add(links::FAMILIES, links::Sample::take(shared, &site));
     scrape.add(macs::FAMILIES, macs::Sample::take(shared, &site));
+    scrape.add(fabric::FAMILIES, fabric::Sample::take(shared));
     scrape.add(vlans::FAMILIES, vlans);
 }

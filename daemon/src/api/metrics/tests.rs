@@ -81,7 +81,7 @@ fn condition_labels_omit_macs_and_cap_object_count() {
 }
 
 /// Returns all metric families, grouped by their heading on the metrics reference page.
-fn sections() -> [(&'static str, Vec<Description>); 7] {
+fn sections() -> [(&'static str, Vec<Description>); 8] {
     fn described<S>(families: &[Family<S>]) -> Vec<Description> {
         families.iter().map(|family| family.description).collect()
     }
@@ -92,6 +92,7 @@ fn sections() -> [(&'static str, Vec<Description>); 7] {
         ("Ports and drops", described(ports::FAMILIES)),
         ("Interfaces, LAGs and tunnels", described(links::FAMILIES)),
         ("MACs", described(macs::FAMILIES)),
+        ("EVPN, OVN and other controllers", described(super::fabric::FAMILIES)),
         ("VLANs, on request", described(vlans::FAMILIES)),
     ]
 }

@@ -3,6 +3,7 @@
 use bridge_model::compile::{Domain, Location, Scope};
 use bridge_model::topology::{Kind, ObjectRef, StaticKey, StaticMac};
 use bridge_model::types::{Fid, IndividualMac, MacAddr, Name, VlanId};
+use fabric::Fabric;
 use fwd::mac::EntryView;
 use parking_lot::MutexGuard;
 use proto::failure::{BadField, Failure};
@@ -186,7 +187,26 @@ fn message(site: &SiteView, entry: &EntryView) -> Option<v1::Mac> {
         origin: origin.into(),
         idle_max: idle.filter(|_| !entry.is_static),
         payload_vid: payload_vid.map(raw),
+        controller: String::new(),
     })
+}
+
+/// Names the control plane in those of `macs` that it has placed behind their tunnel.
+fn mark_controller(shared: &Shared, site: &SiteView, macs: &mut [v1::Mac]) {
+    let is_held = |fabric: &Fabric, one: &v1::Mac| {
+        let tunnel = site.tunnel(one.port.strip_prefix('@')?)?;
+        let vni = fabric.site().bridges.get(&one.bridge.parse::<Name>().ok()?)?.vni?;
+        let key = (vni, one.mac.parse::<MacAddr>().ok()?);
+        let (_, _, active) = fabric.remote_macs(key..=key).next()?;
+        Some(active? == tunnel.remote && one.origin() == v1::mac::Origin::Learned)
+    };
+    shared.fabric.hub.with(|fabric| {
+        for one in macs {
+            if is_held(fabric, one) == Some(true) {
+                fabric.zone().source.name().clone_into(&mut one.controller);
+            }
+        }
+    });
 }
 
 /// Returns the entries that match `filter`, unordered.
@@ -229,8 +249,10 @@ pub(super) fn list(
     }
     ranked.sort_unstable_by_key(|(rank, _)| *rank);
     let next = ranked.last().filter(|_| !is_last).map(|(rank, _)| order.token(*rank));
+    let mut macs: Vec<_> = ranked.iter().filter_map(|(_, entry)| message(&site, entry)).collect();
+    mark_controller(shared, &site, &mut macs);
     Ok(v1::ListMacsResponse {
-        macs: ranked.iter().filter_map(|(_, entry)| message(&site, entry)).collect(),
+        macs,
         next_page_token: next.unwrap_or_default(),
         total_size,
         revision: site.revision.0,

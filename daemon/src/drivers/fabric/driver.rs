@@ -19,6 +19,7 @@ use super::bindings::BindingSync;
 use super::ports::Ports;
 use super::table::{Scan, Table};
 use crate::state::conditions::{Condition, Reason};
+use crate::state::fabric::Summary;
 use crate::state::{Shared, SiteView};
 
 /// Sleep between iterations while MACs are pending. `PERIOD` is the normal sleep, and `IDLE` applies without a
@@ -127,6 +128,7 @@ impl Driver {
             self.offer(Arc::default());
             self.shared.learning.lock().learner.keep_touched(journal);
             self.shared.fabric.conditions.lock().clear();
+            *self.shared.fabric.summary.lock() = None;
             self.mark_multihomed(site);
             adapter::clean_up(former.unwrap_or_default());
         }
@@ -256,5 +258,6 @@ impl Driver {
         let conditions = fabric.conditions(now).into_iter();
         let conditions = conditions.map(|(reason, message)| Condition::new(reason, &zone, message));
         *self.shared.fabric.conditions.lock() = conditions.chain(refused).collect();
+        *self.shared.fabric.summary.lock() = Some(Summary::of(fabric));
     }
 }

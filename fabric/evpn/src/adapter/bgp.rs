@@ -4,7 +4,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use fabric::{Health, Site};
+use fabric::{Health, Sessions, Site, Update};
 
 /// The initial routes count as complete after this long without a new route. BGP's End-of-RIB marker is not used: it is
 /// optional, and does not cover zebra's queue.
@@ -15,16 +15,17 @@ pub(super) const MAX_SETTLING: Duration = Duration::from_secs(30);
 /// FRR's `datacenter` profile.
 pub(super) const STALE_TIME: Duration = Duration::from_secs(15);
 
-/// An established EVPN session, with its counts of routes.
+/// An EVPN session, with its counts of routes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Neighbor {
     /// The neighbour's address; `None` for an unnumbered session.
     pub address: Option<IpAddr>,
+    pub is_established: bool,
     pub received: u64,
     pub sent: u64,
 }
 
-/// The result of polling FRR: its established EVPN sessions, or the reason why it is unavailable.
+/// The result of polling FRR: its EVPN sessions, or the reason why it is unavailable.
 pub(crate) type Probe = Result<Vec<Neighbor>, String>;
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -46,6 +47,7 @@ pub(super) struct Bgp {
     received: u64,
     last_activity: Duration,
     reported: Option<Health>,
+    sessions: Option<Sessions>,
 }
 
 impl Bgp {
@@ -56,6 +58,16 @@ impl Bgp {
     /// Whether BGP has been up long enough to treat an entry that is missing from the kernel as withdrawn.
     pub(super) fn is_trusted(&self, now: Duration) -> bool {
         matches!(self.phase, Phase::Up { trusted_from } if now >= trusted_from)
+    }
+
+    /// Counts the sessions of a probe result. Returns the update for the host if the numbers have changed.
+    pub(super) fn count_sessions(&mut self, probe: &Probe) -> Option<Update> {
+        let sessions = probe.as_ref().ok().map(|neighbors| {
+            let established = neighbors.iter().filter(|one| one.is_established).count();
+            Sessions { established, down: neighbors.len() - established }
+        });
+        let has_changed = std::mem::replace(&mut self.sessions, sessions) != sessions;
+        has_changed.then_some(Update::Sessions(sessions))
     }
 
     /// Processes a probe result. Returns the health if it has changed.
@@ -106,7 +118,7 @@ fn routes_received(site: &Site, probe: Probe) -> Result<u64, String> {
     }
     let mut neighbors = probe?;
     neighbors.retain(|neighbor| {
-        neighbor.address.is_none_or(|address| !site.host_vteps.contains(&address))
+        neighbor.is_established && neighbor.address.is_none_or(|address| !site.host_vteps.contains(&address))
     });
     if neighbors.is_empty() {
         return Err(

@@ -84,6 +84,7 @@ impl Adapter {
     pub(crate) fn probe(&mut self, now: Duration, probe: Probe) {
         self.follow_mirror(now);
         self.record_probe(&probe);
+        self.outbox.extend(self.bgp.count_sessions(&probe));
         let Some(site) = &self.site else { return };
         self.outbox.extend(self.bgp.probe(now, site, probe).map(Update::Health));
         if self.bgp.is_trusted(now) {

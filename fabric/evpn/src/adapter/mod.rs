@@ -1,6 +1,7 @@
 //! Synchronises the kernel's mirror devices with the host, without I/O or a clock. Inputs mark entries as changed;
 //! `export` turns the changes into kernel requests, and `import` into updates for the host.
 
+mod anycast;
 mod bgp;
 mod export;
 mod import;
@@ -25,6 +26,8 @@ pub(crate) struct Adapter {
     mirror: Mirror,
     changed: Changed,
     bgp: bgp::Bgp,
+    /// The number of probes in a row in which FRR has not advertised the anycast address.
+    anycast_misses: u32,
     export: export::State,
     import: import::State,
     problems: BTreeMap<&'static str, String>,

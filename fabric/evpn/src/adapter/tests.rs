@@ -4,9 +4,10 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use bridge_model::types::{IndividualMac, MacAddr, Vni};
-use fabric::{Bridge, Event, Health, NextHop, RemoteMac, Site, Update};
+use fabric::{Bridge, Event, Health, NextHop, RemoteMac, Sessions, Site, Update};
 use nix::errno::Errno;
 
+use super::anycast::MISSES;
 use super::bgp::{MAX_SETTLING, QUIET, STALE_TIME};
 use super::export::RETRY;
 use super::{Adapter, Neighbor, Probe};
@@ -81,13 +82,14 @@ fn placed(vteps: &[u8], ips: &[u8]) -> Update {
 }
 
 fn leaf() -> Neighbor {
-    Neighbor { address: Some(ip(254)), received: 1, sent: 1 }
+    Neighbor { address: Some(ip(254)), is_established: true, received: 1, sent: 1 }
 }
 
 #[derive(Default)]
 struct Rig {
     adapter: Adapter,
     now: Duration,
+    sessions: Option<Sessions>,
 }
 
 impl Rig {
@@ -112,8 +114,15 @@ impl Rig {
         self.adapter.requests(self.now)
     }
 
+    /// Returns the updates, except the session counts, which are kept in `sessions`.
     fn updates(&mut self) -> Vec<Update> {
-        self.adapter.updates(self.now)
+        let mut updates = self.adapter.updates(self.now);
+        updates.retain(|update| {
+            let Update::Sessions(sessions) = update else { return true };
+            self.sessions = *sessions;
+            false
+        });
+        updates
     }
 
     fn event(&mut self, event: Event) -> Vec<Request> {
@@ -170,9 +179,11 @@ fn frr_restart_removes_only_peers_that_do_not_return() {
 
 #[test]
 fn bgp_session_counts_only_if_it_advertises_this_host_to_the_fabric() {
-    for useless in
-        [Neighbor { address: Some(ip(SIBLING)), ..leaf() }, Neighbor { sent: 0, ..leaf() }]
-    {
+    for useless in [
+        Neighbor { address: Some(ip(SIBLING)), ..leaf() },
+        Neighbor { sent: 0, ..leaf() },
+        Neighbor { is_established: false, ..leaf() },
+    ] {
         assert_eq!(Rig::up().probe(Ok(vec![useless, leaf()])), []);
         assert!(matches!(
             Rig::up().probe(Ok(vec![useless]))[..],
@@ -332,4 +343,30 @@ fn lowest_metric_route_over_a_tap_is_reported_once() {
         [Update::Route(to, vec![NextHop { link: "up0".into(), address: ip(20) }])]
     );
     assert_eq!(rig.healthy_for(2 * STEP), [Update::Route(to, Vec::new())]);
+}
+
+#[test]
+fn sessions_are_counted_while_frr_answers() {
+    let mut rig = Rig::up();
+    rig.probe(Ok(vec![leaf(), leaf(), Neighbor { is_established: false, ..leaf() }]));
+    assert_eq!(rig.sessions, Some(Sessions { established: 2, down: 1 }));
+    rig.probe(Err("gone".into()));
+    assert_eq!(rig.sessions, None);
+}
+
+#[test]
+fn anycast_address_that_stays_unadvertised_is_a_problem() {
+    let (mut rig, address) = (Rig::up(), Ipv4Addr::new(198, 51, 100, 1));
+    let miss = |rig: &mut Rig, times: u32| {
+        (0..times).for_each(|_| rig.adapter.record_unadvertised(Some(address)));
+        rig.updates()
+    };
+    assert_eq!(miss(&mut rig, MISSES), [], "no tap has the address");
+    rig.add([Object::Anycast(TAP, address)]);
+    assert_eq!(miss(&mut rig, MISSES - 1), []);
+    assert!(matches!(miss(&mut rig, 1)[..], [Update::Problem { message: Some(_), .. }]));
+
+    rig.adapter.record_unadvertised(None);
+
+    assert!(matches!(rig.updates()[..], [Update::Problem { message: None, .. }]));
 }

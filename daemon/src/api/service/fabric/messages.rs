@@ -43,6 +43,9 @@ pub(super) fn status(fabric: &Fabric) -> v1::FabricStatus {
         local_mac_count: count(counts.local_macs),
         route_count: count(counts.routes),
         active_mac_count: count(counts.active_macs),
+        established_session_count: fabric.sessions().map(|sessions| count(sessions.established)),
+        down_session_count: fabric.sessions().map(|sessions| count(sessions.down)),
+        problems: fabric.problems().unwrap_or_default(),
     }
 }
 
