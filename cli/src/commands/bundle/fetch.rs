@@ -54,7 +54,7 @@ impl<'a> Fetcher<'a> {
             Source::HostCheck(node) => self.self_command().and_then(|mut own| {
                 Ok(run(own.args(["check", "--host", "--config"]).arg(node), limit)?.fetched)
             }),
-            Source::Program(words) => {
+            Source::Program(words) | Source::Frr(words) => {
                 run(Command::new(&words[0]).args(&words[1..]), limit).map(|ran| ran.fetched)
             }
             Source::File(path) => Ok(file(path)),

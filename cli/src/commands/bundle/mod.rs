@@ -4,6 +4,7 @@
 //! all text for secrets that were pasted into it by mistake.
 
 mod archive;
+mod control_plane;
 mod fetch;
 mod plan;
 mod redact;
@@ -21,7 +22,7 @@ use tonic::Code;
 
 use self::archive::{Archive, Destination};
 use self::fetch::Fetcher;
-use self::plan::{Daemon, Part};
+use self::plan::{Daemon, Part, Source};
 use crate::args::{Global, SupportBundle};
 use crate::client::Client;
 use crate::exit::Exit;
@@ -136,9 +137,13 @@ fn fill(
         progress.count(contents.len(), parts.len() as u64);
         progress.set_message(name);
         let fetched = fetcher.fetch(source);
-        let redactions = match &fetched.text {
-            Some(text) => archive.add(name, text)?,
-            None => 0,
+        let redactions = match (&fetched.text, source) {
+            (Some(text), Source::Frr(_)) => {
+                let redacted = redact::frr_secrets(text);
+                redacted.count + archive.add(name, &redacted.text)?
+            }
+            (Some(text), _) => archive.add(name, text)?,
+            (None, _) => 0,
         };
         contents.push(Entry {
             name: name.clone(),

@@ -1,4 +1,4 @@
-//! The complete list of what a support bundle contains. Nothing else is read.
+//! With `control_plane`, the complete list of what a support bundle contains. Nothing else is read.
 
 use std::ffi::OsString;
 use std::fmt;
@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use proto::v1::Status;
 
-use super::fetch;
+use super::{control_plane, fetch};
 use crate::args::SupportBundle;
 
 const NODE_FILE: &str = "/etc/sluice/sluice.toml";
@@ -19,6 +19,7 @@ const LISTING: &str = "ls -lR --full-time --";
 
 /// Largest MAC table that is included. A larger one would take the daemon many seconds to list.
 const MACS_MAX: u64 = 100_000;
+/// The end of the names of the parts that list MACs.
 const MACS: &str = "macs.txt";
 
 /// Files under `daemon/`, and the `sluice` commands that produce them.
@@ -44,6 +45,11 @@ const QUERIES: &[(&str, &str)] = &[
     ("rates.txt", "top --once --interval 500ms"),
     (MACS, "fdb show -o wide"),
     ("suppression.txt", "suppression show"),
+    ("fabric.json", "fabric -o json"),
+    ("fabric-peers.txt", "fabric peers"),
+    ("fabric-routes.txt", "fabric routes"),
+    ("fabric-remote-macs.txt", "fabric macs"),
+    ("fabric-local-macs.txt", "fabric macs --local"),
 ];
 
 /// Prefixes of the queries that a witness can answer.
@@ -97,6 +103,8 @@ pub(super) enum Source {
     HostCheck(PathBuf),
     /// Another program, and its arguments.
     Program(Vec<OsString>),
+    /// FRR's `vtysh` and its arguments. The output may have passwords in FRR's syntax.
+    Frr(Vec<OsString>),
     /// A text file.
     File(PathBuf),
     /// The end of a log file.
@@ -110,7 +118,7 @@ impl fmt::Display for Source {
         match self {
             Self::Query(arguments) => write!(f, "sluice {arguments}"),
             Self::HostCheck(node) => write!(f, "sluice check --host --config {}", node.display()),
-            Self::Program(words) => words.join(&OsString::from(" ")).display().fmt(f),
+            Self::Program(words) | Self::Frr(words) => words.join(&OsString::from(" ")).display().fmt(f),
             Self::File(path) | Self::Log(path) => path.display().fmt(f),
             Self::Skipped(_) => Ok(()),
         }
@@ -150,7 +158,7 @@ fn queries(daemon: &Daemon) -> Vec<Part> {
     let table = daemon.status.as_ref().and_then(|status| status.mac_table);
     let macs = table.map_or(0, |table| table.entries);
     let query = |&(name, arguments): &(&str, &'static str)| {
-        let source = if name == MACS && macs > MACS_MAX {
+        let source = if name.ends_with(MACS) && macs > MACS_MAX {
             Source::Skipped(format!("there are {macs} MACs, and the limit is {MACS_MAX}"))
         } else {
             Source::Query(arguments)
@@ -174,15 +182,16 @@ fn files(status: Option<&Status>, config: Option<&Path>) -> Vec<Part> {
     let path = |key: &str, default: &'static str| {
         PathBuf::from(keys.get(key).and_then(toml::Value::as_str).unwrap_or(default))
     };
-    let state = path("state", STATE);
+    let (state, site) = (path("state", STATE), path("site", SITE_FILE));
     let mut parts = vec![
         part("files/sluice.toml", Source::File(node.to_owned())),
-        part("files/site.yaml", Source::File(path("site", SITE_FILE))),
+        part("files/site.yaml", Source::File(site.clone())),
         part("files/state-listing.txt", program(LISTING, Some(&state))),
         part("logs/audit.log", Source::Log(state.join("cluster/audit.log"))),
         part("host/disk.txt", program("df -h --", Some(&state))),
         part("host/check.txt", Source::HostCheck(node.to_owned())),
     ];
+    parts.extend(control_plane::parts(&site, &keys));
     let added = state.join("interfaces.toml");
     if added.exists() {
         parts.push(part("files/interfaces.toml", Source::File(added)));

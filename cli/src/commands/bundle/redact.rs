@@ -20,6 +20,8 @@ const TOKEN_LEN_MIN: usize = 24;
 const SECRET_WORDS: [&str; 6] = ["password", "passwd", "passphrase", "secret", "api_key", "apikey"];
 /// Prefixes that are directly followed by a secret.
 const SECRET_LEADS: [&str; 2] = ["bearer ", "token="];
+/// Parts of the keywords that a secret follows in FRR's configuration, such as `area-password` or `key-string`.
+const FRR_KEYWORDS: [&str; 4] = ["password", "key", "secret", "authentication"];
 /// Maximum levels of escaping that are undone.
 const LEVELS_MAX: usize = 4;
 
@@ -59,6 +61,25 @@ pub(super) fn secrets(text: &str) -> Redacted {
         done = done.max(range.end);
     }
     redacted.text.push_str(&text[done..]);
+    redacted
+}
+
+/// Cuts each line of FRR's output after its first keyword for a secret. FRR separates the two by a space alone, and may
+/// put other words between them.
+pub(super) fn frr_secrets(text: &str) -> Redacted {
+    let mut redacted = Redacted { text: String::with_capacity(text.len()), count: 0 };
+    for line in text.lines() {
+        let lower = line.to_ascii_lowercase();
+        let keyword = FRR_KEYWORDS.iter().filter_map(|word| lower.find(word)).min();
+        match keyword.and_then(|at| Some(at + line[at..].find(' ')?)) {
+            Some(end) => {
+                redacted.text.extend([&line[..=end], MARK]);
+                redacted.count += 1;
+            }
+            None => redacted.text.push_str(line),
+        }
+        redacted.text.push('\n');
+    }
     redacted
 }
 
@@ -255,6 +276,20 @@ mod tests {
                 assert_eq!(json["other"], "KEPT", "{redacted}");
             }
         }
+    }
+
+    #[test]
+    fn frr_configuration_loses_every_kind_of_password() {
+        let kept = "router bgp 65000\n neighbor fabric bfd\n";
+        let text = "enable password 8 HIDDEN\n neighbor fabric password HIDDEN é\n \
+                    ip ospf message-digest-key 1 md5 HIDDEN\n key-string HIDDEN\n \
+                    area-password md5 HIDDEN\n ip rip authentication string HIDDEN\n";
+
+        let redacted = frr_secrets(&format!("{text}{kept}"));
+
+        assert_eq!(redacted.count, 6);
+        assert!(redacted.text.contains(" neighbor fabric password [redacted]\n"));
+        assert!(!redacted.text.contains("HIDDEN") && redacted.text.ends_with(kept));
     }
 
     #[test]
