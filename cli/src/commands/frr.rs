@@ -15,7 +15,7 @@ use crate::args::Frr;
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::Output;
+use crate::output::{Output, print_note};
 
 /// Maps a tap's name in the node file to its kernel name.
 type Taps = BTreeMap<String, String>;
@@ -28,9 +28,14 @@ pub(super) async fn run<W: Write>(
 ) -> Result<Exit, Failure> {
     // The configuration is pasted into FRR, where a wrapped line would be two commands.
     out.width = None;
-    let view = async |client: &Client| {
-        let (host, taps) = read(client).await?;
+    let view = async |member: &Client| {
+        let (host, taps) = read(client, member).await?;
         let text = configuration(&host, &taps, given)?;
+        for neighbor in given.neighbors.iter().filter_map(|text| text.parse().ok()) {
+            if let Some(doubt) = doubt(&host, neighbor, given.external) {
+                print_note(&format!("note: {doubt}"));
+            }
+        }
         let value = serde_json::json!({ "configuration": text });
         Ok(View {
             value,
@@ -42,9 +47,10 @@ pub(super) async fn run<W: Write>(
     hosts::show(client, &given.hosts, out, view).await
 }
 
-async fn read(client: &Client) -> Result<(Host, Taps), Failure> {
-    let (mut state, mut config) = (client.state(), client.config());
-    let name = client.call("read the status", state.get_status(GetStatusRequest {})).await?.host;
+/// Reads the object and the taps of `member`. The site comes from `client`, since an export is not relayed.
+async fn read(client: &Client, member: &Client) -> Result<(Host, Taps), Failure> {
+    let (mut state, mut config) = (member.state(), client.config());
+    let name = member.call("read the status", state.get_status(GetStatusRequest {})).await?.host;
     let document = client.call("export the site", config.export(ExportRequest {})).await?.document;
     let site = site::parse_objects("the site", &document)
         .map_err(|errors| Failure::Site(format_errors(&errors)))?;
@@ -53,13 +59,34 @@ async fn read(client: &Client) -> Result<(Host, Taps), Failure> {
             message: format!("the site has no hosts/{name}; add it, with `vtep` and `underlay`"),
         }
     })?;
-    let all = client
+    let all = member
         .call("list the interfaces", state.list_interfaces(ListInterfacesRequest::default()))
         .await?;
     let taps = all.interfaces.iter().filter(|interface| interface.kind == "tap");
     let taps = taps
         .map(|tap| (tap.name.clone(), tap.settings.get("interface").unwrap_or(&tap.name).clone()));
     Ok((host.clone(), taps.collect()))
+}
+
+/// Returns why `host` may not reach a BGP neighbour, if there is a reason.
+fn doubt(host: &Host, neighbor: IpAddr, is_external: bool) -> Option<String> {
+    let links = host.underlay.iter().filter(|link| link.kernel.is_some());
+    let prefixes: Vec<_> = links.flat_map(|link| &link.addresses).collect();
+    let name = &host.name;
+    if host.vtep.addresses().chain(prefixes.iter().map(|net| net.addr())).any(|ip| ip == neighbor) {
+        return Some(format!("--neighbor {neighbor} is an address of hosts/{name} itself"));
+    }
+    let is_routed = host.routes.iter().any(|route| route.to.contains(&neighbor));
+    if prefixes.iter().any(|net| net.contains(&neighbor)) || is_routed && !is_external {
+        return None;
+    }
+    let needs = if is_external { "`ebgp-multihop` and a route" } else { "a route" };
+    let prefixes: Vec<_> = prefixes.iter().map(ToString::to_string).collect();
+    Some(format!(
+        "--neighbor {neighbor} is on no link of hosts/{name} ({}), so its session needs {needs}; \
+         check that it is this host's neighbour",
+        prefixes.join(", ")
+    ))
 }
 
 fn configuration(host: &Host, taps: &Taps, given: &Frr) -> Result<String, Failure> {
@@ -167,6 +194,23 @@ mod tests {
     struct Command {
         #[command(flatten)]
         frr: Frr,
+    }
+
+    #[test]
+    fn neighbour_off_the_links_gets_a_note_unless_ibgp_has_a_route() {
+        let text = "hosts: [{name: a, vtep: 192.0.2.1, routes: [{to: 10.0.0.0/8, via: 192.0.2.9}], \
+                    underlay: [{interface: up0, addresses: 192.0.2.1/24, kernel: tap0}]}]";
+        let site = site::parse("site.yaml", text).unwrap();
+        for (neighbor, is_external, has_note) in [
+            ("192.0.2.254", true, false),
+            ("10.0.0.1", false, false),
+            ("10.0.0.1", true, true),
+            ("198.51.100.254", false, true),
+            ("192.0.2.1", false, true),
+        ] {
+            let note = doubt(&site.hosts["a"], neighbor.parse().unwrap(), is_external);
+            assert_eq!(note.is_some(), has_note, "{neighbor}");
+        }
     }
 
     #[test]
