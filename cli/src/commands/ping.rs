@@ -141,7 +141,8 @@ impl Summary {
         let PingResponse { host, source, address, packet_size, results, .. } = response;
         let mut paths = std::mem::take(&mut self.paths);
         for result in results {
-            let is_same = |path: &Path| path.link == result.link && path.next_hop == result.next_hop;
+            let is_same =
+                |path: &Path| path.link == result.link && path.next_hop == result.next_hop;
             let index = paths.iter().position(is_same).unwrap_or_else(|| {
                 let (link, next_hop) = (result.link.clone(), result.next_hop.clone());
                 paths.push(Path { link, next_hop, ..Path::default() });
@@ -181,7 +182,9 @@ impl Summary {
                 }
             }
         }
-        remedies.into_iter().fold(format!("\n{}", table.text()), |text, remedy| text + remedy + "\n")
+        remedies
+            .into_iter()
+            .fold(format!("\n{}", table.text()), |text, remedy| text + remedy + "\n")
     }
 }
 

@@ -36,8 +36,8 @@ use crate::api::interfaces::{Configured, InterfaceService, Registry};
 use crate::api::local_host::Local;
 use crate::api::reload::Reloader;
 use crate::api::service::{
-    CaptureService, CounterService, EventService, FabricService, LagService, PingService, RecoveryService,
-    StateService, SuppressionService, TraceService,
+    CaptureService, CounterService, EventService, FabricService, LagService, PingService,
+    RecoveryService, StateService, SuppressionService, TraceService,
 };
 use crate::control::ControlHandle;
 use crate::state::Shared;

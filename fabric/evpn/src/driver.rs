@@ -52,7 +52,11 @@ pub fn remove_mirror() -> io::Result<()> {
     client.execute(&requests)?.first().map_or(Ok(()), |(_, errno)| Err((*errno).into()))
 }
 
-async fn drive(session: &Session, anycast: &watch::Sender<Option<Ipv4Addr>>, mut probes: Receiver<vty::Answer>) -> io::Result<Infallible> {
+async fn drive(
+    session: &Session,
+    anycast: &watch::Sender<Option<Ipv4Addr>>,
+    mut probes: Receiver<vty::Answer>,
+) -> io::Result<Infallible> {
     let started = Instant::now();
     let mut adapter = Adapter::default();
     let mut client = Client::open()?;

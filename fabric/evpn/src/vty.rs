@@ -43,7 +43,11 @@ pub(crate) async fn watch(
     }
 }
 
-async fn follow(run_dir: &Path, anycast: &Receiver<Option<Ipv4Addr>>, probes: &Sender<Answer>) -> Result<Infallible, String> {
+async fn follow(
+    run_dir: &Path,
+    anycast: &Receiver<Option<Ipv4Addr>>,
+    probes: &Sender<Answer>,
+) -> Result<Infallible, String> {
     let mut zebra = Vty::connect(run_dir, "zebra").await?;
     let mut bgpd = Vty::connect(run_dir, "bgpd").await?;
     let evpn = zebra.query(b"show evpn json\0").await?;

@@ -118,7 +118,9 @@ impl fmt::Display for Source {
         match self {
             Self::Query(arguments) => write!(f, "sluice {arguments}"),
             Self::HostCheck(node) => write!(f, "sluice check --host --config {}", node.display()),
-            Self::Program(words) | Self::Frr(words) => words.join(&OsString::from(" ")).display().fmt(f),
+            Self::Program(words) | Self::Frr(words) => {
+                words.join(&OsString::from(" ")).display().fmt(f)
+            }
             Self::File(path) | Self::Log(path) => path.display().fmt(f),
             Self::Skipped(_) => Ok(()),
         }

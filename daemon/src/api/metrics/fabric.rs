@@ -55,12 +55,9 @@ pub(super) const FAMILIES: &[Family] = &[
         "External VTEPs from the controller.",
         |sample, out| sample.count(out, |summary| summary.counts.vteps),
     ),
-    Family::gauge(
-        "sluice_fabric_remote_macs",
-        &[],
-        "MACs from the controller.",
-        |sample, out| sample.count(out, |summary| summary.counts.remote_macs),
-    ),
+    Family::gauge("sluice_fabric_remote_macs", &[], "MACs from the controller.", |sample, out| {
+        sample.count(out, |summary| summary.counts.remote_macs)
+    }),
     Family::gauge(
         "sluice_fabric_active_macs",
         &[],

@@ -92,7 +92,7 @@ fn sections() -> [(&'static str, Vec<Description>); 8] {
         ("Ports and drops", described(ports::FAMILIES)),
         ("Interfaces, LAGs and tunnels", described(links::FAMILIES)),
         ("MACs", described(macs::FAMILIES)),
-        ("EVPN, OVN and other controllers", described(super::fabric::FAMILIES)),
+        ("EVPN, OVN and other controllers", described(fabric::FAMILIES)),
         ("VLANs, on request", described(vlans::FAMILIES)),
     ]
 }

@@ -75,8 +75,19 @@ impl Thread {
         orders: Arc<Inbox<Order>>,
         reports: mpsc::Sender<Report>,
     ) -> Self {
-        let Parts { clock, seed, links, live, rings, originators, facts, leases, board, requests, pings } =
-            parts;
+        let Parts {
+            clock,
+            seed,
+            links,
+            live,
+            rings,
+            originators,
+            facts,
+            leases,
+            board,
+            requests,
+            pings,
+        } = parts;
         let mut thread = Self {
             clock,
             underlay: Underlay::new(seed, reports.clone(), Pings::new(pings)),

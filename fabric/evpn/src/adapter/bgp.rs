@@ -118,7 +118,8 @@ fn routes_received(site: &Site, probe: Probe) -> Result<u64, String> {
     }
     let mut neighbors = probe?;
     neighbors.retain(|neighbor| {
-        neighbor.is_established && neighbor.address.is_none_or(|address| !site.host_vteps.contains(&address))
+        neighbor.is_established
+            && neighbor.address.is_none_or(|address| !site.host_vteps.contains(&address))
     });
     if neighbors.is_empty() {
         return Err(

@@ -119,7 +119,8 @@ tunnels: [{name: tor, zone: dc, remote: 192.0.2.9}]
             ("192.0.2", IpVersion::Unspecified, "is no IP address"),
         ] {
             let (target, ip_version) = (target.to_owned(), version.into());
-            let parsed = parse(&site, &v1::PingRequest { target, ip_version, ..Default::default() });
+            let parsed =
+                parse(&site, &v1::PingRequest { target, ip_version, ..Default::default() });
 
             let shown = parsed.map_or_else(|failure| failure.message, |ping| ping.to.to_string());
             assert!(shown.contains(expected), "{shown}");
