@@ -40,8 +40,10 @@ const FILES: &[File] = &[
     embed!("icon.svg", "image/svg+xml"),
     embed!("api.js"),
     embed!("app.js"),
+    embed!("changes.js"),
     embed!("dom.js"),
     embed!("drops.js"),
+    embed!("fabric.js"),
     embed!("failovers.js"),
     embed!("format.js"),
     embed!("macs.js"),
@@ -49,6 +51,7 @@ const FILES: &[File] = &[
     embed!("ports.js"),
     embed!("site.js"),
     embed!("topology.js"),
+    embed!("traffic.js"),
     embed!("vlans.js"),
     embed!("widgets.js"),
 ];

@@ -218,6 +218,18 @@ def _views(page: Page, site: Site) -> None:
     page.browser.click(f'select[name=host] option[value="{COMPUTE}"]')
     page.shows("a compute host's ports can be chosen", "tbody tr", COMPUTE, f"p-{COMPUTE}", "forwarding")
     page.browser.click('select[name=host] option[value=""]')
+    page.go("vlans")
+    page.shows("the VLANs are listed", "tbody tr", "b-10")
+    page.browser.click('select[name=order] option[value="traffic"]')
+
+    def is_busiest():
+        row = page.browser.evaluate("document.querySelector('tbody tr').innerText.split('\\t')")
+        return row[0] == str(VID) and all(cell[0] in "123456789" for cell in row[5:9])
+    page.report.check("the VLAN under traffic comes first, with its rates", wait_until(is_busiest, PAGE_PATIENCE, 0.2),
+                      page.browser.texts("tbody tr")[:3])
+    page.picture("traffic")
+    page.go("fabric")
+    page.shows("the fabric view says that there is no control plane", ".card", "Control plane", "controlPlane")
 
     site.settle()
     forwarder = site.forwarder(PATIENCE)
@@ -270,6 +282,9 @@ def _markup(page: Page, site: Site, host: str) -> None:
     for name in ("gatewayBridges/gw", f"trunks/t-{host}", f"vlanLinks/gw/{VID}"):
         gateway.cli("set", name, f"description={MARKUP}")
     site.announce_switch(host, MARKUP)
+    page.go("changes")
+    page.shows("the history has a change, with its markup as text", "tbody tr", f"vlanLinks/gw/{VID}", "<b>bold</b>")
+    page.picture("changes")
     for view in ("ports", "vlans", "overview"):
         page.go(view)
         page.shows(f"markup in a description is text in the view {view}", ".description", MARKUP)
@@ -292,6 +307,7 @@ def _all_vlans(page: Page, site: Site, host: str) -> None:
     for first in range(1, 4095, 512):
         site.gateways[host].apply(json.dumps(links(range(first, min(first + 512, 4095)))))
     page.shows("with 4094 VLANs the overview has them all", ".card", "4,094 VLANs", "4094")
+    page.shows("on an axis with round numbers", ".card", "VLAN 1000 2000 3000 4000")
     page.picture("many")
     page.go("vlans")
     page.shows("and their list comes in pages", ".pager", "1–100 of 4,094")  # noqa: RUF001

@@ -4,8 +4,10 @@
 // address, so that a link shows the same to somebody else. One that `isLocal` only changes how data is rendered.
 
 import { Refused, Silent, get, token } from "./api.js";
+import changes from "./changes.js";
 import { html, patch } from "./dom.js";
 import drops from "./drops.js";
+import fabric from "./fabric.js";
 import failovers from "./failovers.js";
 import { clock, word } from "./format.js";
 import macs from "./macs.js";
@@ -15,7 +17,7 @@ import { gateways } from "./site.js";
 import vlans from "./vlans.js";
 import { address, badge, note, prose, quiet, tone } from "./widgets.js";
 
-const VIEWS = { overview, vlans, ports, macs, drops, failovers };
+const VIEWS = { overview, vlans, ports, macs, fabric, drops, failovers, changes };
 const INTERVAL_MS = 2000;
 /** After a slow refresh the page rests so many times as long, which bounds the load that it puts on the daemon. */
 const REST = 3;

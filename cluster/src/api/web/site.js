@@ -40,10 +40,10 @@ export async function gateways(cluster) {
 export const colour = ({ gateways }, host) => (gateways.includes(host) ? `host-${gateways.indexOf(host) % COLOURS}` : "quiet");
 
 /** Each gateway bridge with its VLAN links, their VIDs, and its legs with the VIDs that they forward now. */
-export async function forwarding(cluster) {
+export async function forwarding(cluster, { withVlans } = {}) {
   const withPort = async (leg) => {
-    const { value, error } = await ask(cluster, leg.host, (host) => get("ports", { host, port: `trunks/${leg.trunk}` }));
-    return { ...leg, port: value?.ports[0], error };
+    const { value, error } = await ask(cluster, leg.host, (host) => get("ports", { host, port: `trunks/${leg.trunk}`, withVlans }));
+    return { ...leg, port: value?.ports[0], at: performance.now(), error };
   };
   const [gatewayBridges, allLinks, allLegs] = await Promise.all([
     objects(cluster, "gatewayBridges"), objects(cluster, "vlanLinks"), legs(cluster).then((all) => Promise.all(all.map(withPort))),

@@ -9,6 +9,8 @@ const ROW = 92;
 const TOP = 26;
 const PEER_ROW = 46;
 const PEERS_SHOWN = 5;
+/** The most labels that fit on the VLAN axis. */
+const AXIS_LABELS = 16;
 const SWITCH = { x: 1, width: 190 };
 const GATEWAY = { x: 490, width: 250 };
 const PEER = { x: 929, width: 190 };
@@ -113,6 +115,18 @@ function farEnd({ title, detail, tunnels }, y, gateways) {
     text(PEER.x + 14, y - 3, "name", title, 19), text(PEER.x + 14, y + 13, "small", detail, 26));
 }
 
+/** The indexes of the VIDs that the axis names: all of a few, and otherwise the roundest that have room. */
+function labelled(vids) {
+  const [chosen, room] = [[], vids.length / AXIS_LABELS];
+  for (const unit of [1000, 500, 100, 50, 10, 5, 1]) {
+    vids.forEach((vid, index) => {
+      if (vid % unit === 0 && chosen.every((other) => Math.abs(other - index) >= room)) chosen.push(index);
+    });
+    if (room > 1 && chosen.length >= AXIS_LABELS / 4) break;
+  }
+  return chosen.sort((a, b) => a - b);
+}
+
 /** A lane for each leg over the linked VLANs in their order, so that one VLAN is as legible as 4094. */
 export function lanes(context, { name, vids, legs, orphans, orphanLabel }) {
   const [left, right, step] = [end(SWITCH), PEER.x - 14, 22];
@@ -133,11 +147,7 @@ export function lanes(context, { name, vids, legs, orphans, orphanLabel }) {
       svg("path", { d: marks.join(""), class: kind }),
       text(PEER.x, y + 13, "small", own.size ? rangeList(collapse([...own]), 4) : (error ? "unknown" : "none"), 32));
   };
-  const ticks = Math.min(vids.length, 12);
-  const tick = (_, number) => {
-    const index = Math.round(number * (vids.length - 1) / Math.max(ticks - 1, 1));
-    return text(x(index + 0.5), rows.length * step + 13, "small centred", String(vids[index]));
-  };
+  const tick = (index) => text(x(index + 0.5), rows.length * step + 13, "small centred", String(vids[index]));
   return picture(`Forwarders of the VLANs of ${name}`, rows.length * step + 18,
-    rows.map(lane), text(left - 12, rows.length * step + 13, "small right", "VLAN"), Array.from({ length: ticks }, tick));
+    rows.map(lane), text(left - 12, rows.length * step + 13, "small right", "VLAN"), labelled(vids).map(tick));
 }
