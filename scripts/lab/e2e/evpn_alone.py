@@ -7,6 +7,7 @@ import pathlib
 import re
 import shlex
 import signal
+import tarfile
 from unittest import mock
 
 from .. import numbered
@@ -18,11 +19,13 @@ from ..netns import PATIENCE, Lab, inside, wait_until, write_sysctl
 from ..parts import Part, Weight
 from ..report import Report
 from .evpn_pair import add_frr, expect, is_up, remote_macs, start_leaf, wait_up
+from .fabric_metrics import fabric_series, serve_metrics
 from .pair import FABRIC_MTU, VNI
 
 PART = Part(weight=Weight.HEAVY, packages=("gobgpd",), command="soak fabric")
 _UNIT = pathlib.Path(__file__).parents[3] / "packaging" / "sluiced.service"
 _VTEP = "10.254.0.1"
+_ANYCAST = "10.254.0.100"
 _LEAVES = ["10.255.20.8", "10.255.20.9"]
 _ESI = "esi ARBITRARY 11:22:33:44:55:66:77:88:99"
 _LOCAL, _SINGLE, _MULTIHOMED = 1, 2, 3
@@ -69,6 +72,8 @@ class Scene:
             "redistribute connected", "exit", "address-family l2vpn evpn", "neighbor gw-a activate")
         self.gateway = Gateway(lab, self.space, {"up0": {"kind": "af_packet", "mtu": FABRIC_MTU}, "guest": {"kind": "af_packet"}})
         self.frr = add_frr(self.gateway)
+        serve_metrics(self.gateway)
+        self.vtep = _VTEP
 
     def shell(self, command: str) -> str:
         return str(self.lab.execute(self.space, "sh", "-ec", command).stdout)
@@ -89,10 +94,13 @@ class Scene:
             return seen()
 
     def is_advertised(self) -> bool:
-        return any(numbered.address(_LOCAL) in route for route in self.gobgp.routes(_VTEP))
+        return any(numbered.address(_LOCAL) in route for route in self.gobgp.routes(self.vtep))
 
     def lacks_peers(self) -> bool:
         return "FABRIC_NO_PEERS" in self.gateway.said("status")
+
+    def configure_frr(self) -> None:
+        self.frr.configure(self.gateway.cli("fabric", "frr", "--asn", "65001", "--external", "--neighbor", "tap0").stdout)
 
     def start(self) -> None:
         self.shell(f"ip link add theirs type vxlan id {VNI} dstport 4789")
@@ -102,7 +110,7 @@ class Scene:
             told = wait_until(lambda text=text: text in self.gateway.said("status"), PATIENCE, 0.2)
             self.report.check(f"{claim} is a condition", told, self.gateway.said("status"))
         self.shell("ip link delete theirs")
-        self.frr.configure(self.gateway.cli("fabric", "frr", "--asn", "65001", "--external", "--neighbor", "tap0").stdout)
+        self.configure_frr()
         wait_up(self.gateway)
         expect(self.report, "a VNI that no peer has is a condition", self.lacks_peers, True)
         addresses = self.shell("ip address show group 21324")
@@ -133,6 +141,39 @@ class Scene:
         expect(report, "when a leaf leaves the segment, the other gets the frames",
                lambda: self.sent_to(_MULTIHOMED), [vtep for vtep in _LEAVES if vtep != used])
         expect(report, "GoBGP has the local MAC", self.is_advertised, True)
+
+    def tools(self) -> None:
+        report, gateway = self.report, self.gateway
+        self.frr.tell("configure", "router bgp 65001", "neighbor 192.0.2.9 peer-group fabric", "neighbor 192.0.2.9 shutdown",
+                      "neighbor 192.0.2.9 password PLANTED")
+        wanted = {"state dc evpn up": 1, "bgp_sessions established": 1, "bgp_sessions down": 1, "vteps": 2,
+                  "remote_macs": 2, "active_macs": 2, "local_macs": 1, "routes": True}
+        expect(report, "the metrics count sessions, VTEPs, MACs and routes",
+               lambda: (series := fabric_series(gateway)) | {"routes": series.get("routes", 0) > 0}, wanted)
+        expect(report, "`fdb show` tells the MACs of BGP from learned ones",
+               lambda: {entry["mac"]: entry["controller"] for entry in gateway.macs()},
+               {numbered.address(_LOCAL): "", numbered.address(_SINGLE): "evpn", numbered.address(_MULTIHOMED): "evpn"})
+        expect(report, "`sluice ping` follows a route of BGP to an address that is no peer",
+               lambda: gateway.cli("ping", self.far.v4, "-c", "1", check=False).returncode, 0)
+        archive = self.lab.path("bundle.tar.gz")
+        gateway.cli("support-bundle", archive, timeout=8 * PATIENCE)
+        with tarfile.open(archive) as bundle:
+            files = {one.name.partition("/")[2]: data.read().decode() for one in bundle if (data := bundle.extractfile(one))}
+        report.check("the support bundle has the fabric and FRR's view of it",
+                     all(numbered.address(_SINGLE) in files.get(name, "") for name in ("daemon/fabric-remote-macs.txt", "frr/bgp-evpn.txt")),
+                     files["contents.txt"])
+        report.check("and FRR's configuration without its password",
+                     "password [redacted]" in files.get("frr/running-config.txt", "") and "PLANTED" not in "".join(files.values()),
+                     files.get("frr/running-config.txt"))
+
+    def anycast(self) -> None:
+        def is_reported() -> list[bool]:
+            return [f"FRR does not advertise {_ANYCAST}" in self.gateway.said(command) for command in ("status", "fabric")]
+        self.gateway.cli("set", "hosts/gw-a", f"anycastVtep={_ANYCAST}")
+        self.vtep = _ANYCAST
+        expect(self.report, "an anycast VTEP that FRR's configuration lacks is a condition", is_reported, [True, True])
+        self.configure_frr()
+        expect(self.report, "which its advice cures", is_reported, [False, False])
 
     def restarts(self) -> None:
         report, gateway, single = self.report, self.gateway, numbered.address(_SINGLE)
@@ -176,7 +217,7 @@ class Scene:
         expect(self.report, "GoBGP still has the local MAC", self.is_advertised, True)
         self.gateway.cli("set", "tunnelZones/dc", "controlPlane=none")
         expect(self.report, "without the key, the mirror and its routes go",
-               lambda: (self.shell("ip link show group 21324"), self.gobgp.routes(_VTEP)), ("", []))
+               lambda: (self.shell("ip link show group 21324"), self.gobgp.routes(self.vtep)), ("", []))
 
 
 def run(report: Report) -> None:
@@ -186,6 +227,8 @@ def run(report: Report) -> None:
         with mock.patch.dict(os.environ, SLUICED=_confined(lab, scene.frr.folder)):
             scene.start()
             scene.routes()
+            scene.tools()
             scene.restarts()
             scene.overrun()
+            scene.anycast()
             scene.turn_off()

@@ -45,6 +45,9 @@ INTERFACES = {
 }
 # Only a NIC has a speed, and only a peer with several paths has series for them.
 WITHOUT_SERIES = {"sluice_interface_speed_bytes", "sluice_tunnel_path_up", "sluice_tunnel_path_failures_total"}
+# These need a control plane: see the parts evpn_alone and ovn_guide.
+WITHOUT_SERIES |= {f"sluice_fabric_{name}" for name in
+                   ("state", "bgp_sessions", "vteps", "remote_macs", "active_macs", "local_macs", "routes")}
 
 
 @dataclass(frozen=True)

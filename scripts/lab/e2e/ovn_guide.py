@@ -14,6 +14,7 @@ from ..parts import Part, Weight
 from ..report import Report
 from ..tally import Place, Tally, Way
 from . import link_readiness
+from .fabric_metrics import fabric_series, serve_metrics
 from .guide_result import check_guide_result
 from .ovn_external import quiet_server
 from .ovn_pair import OvnPair, block
@@ -31,6 +32,7 @@ def run(report: Report) -> None:
     with OvnPair(report) as pair:
         _units(report, pair)
         _confine(report, pair)
+        serve_metrics(pair.gateways[GATEWAYS[0]])
         pair.form()
         _guests(report, pair)
         check_guide_result(pair, pair.configured, {"hv-1": 11})
@@ -83,6 +85,12 @@ def _guests(report: Report, pair: OvnPair) -> None:
     # The frames may have gone by the other gateway, which has its own controller.
     report.check("`sluice fabric` shows the hypervisors and the guests", wait_until(lambda: not missing(), PATIENCE, 0.2),
                  missing())
+
+    def is_counted() -> bool:
+        series = fabric_series(gateway)
+        return (any(re.fullmatch(r"state \S+ ovsdb up", name) for name in series)
+                and series["vteps"] >= len(pair.hypervisors) and series["remote_macs"] >= len(pair.hypervisors))
+    report.check("and the metrics count them", wait_until(is_counted, PATIENCE, 0.2), fabric_series(gateway))
     for name in ("hv-2", "hv-3"):
         pair.chassis[name].unplug()
     pair.chassis["hv-3"].plug("vm-2")
