@@ -102,9 +102,29 @@ pub trait Io {
     /// A deep copy with headroom of its own; `None` if there is no free buffer.
     fn copy(&mut self, frame: &Self::Frame) -> Option<Self::Frame>;
 
+    /// Like [`copy`](Self::copy), but also `None` if the TX buffers may hold this worker's whole share of the pool. The
+    /// pipeline then sends them, and calls `copy`.
+    #[inline]
+    fn copy_within_share(&mut self, frame: &Self::Frame) -> Option<Self::Frame> {
+        self.copy(frame)
+    }
+
     /// Sends frames from the front of `frames` on `interface`, and leaves those that did not fit. Sends nothing if the
     /// interface has been detached.
     fn transmit(&mut self, interface: InterfaceId, frames: &mut FrameBurst<Self::Frame>);
+
+    /// Like [`transmit`](Self::transmit), for data frames, of which a device with several queues may send any. The
+    /// entries of the sent frames then move to the front of `tx_metas`, which has one for each frame.
+    #[inline]
+    fn transmit_data(
+        &mut self,
+        interface: InterfaceId,
+        frames: &mut FrameBurst<Self::Frame>,
+        tx_metas: &mut [TxMeta],
+    ) {
+        let _ = tx_metas;
+        self.transmit(interface, frames);
+    }
 
     /// Like [`transmit`](Self::transmit), for control frames. Uses a separate TX queue if the device has one, so that
     /// data cannot block them.

@@ -16,6 +16,8 @@ _Static_assert(RTE_MBUF_L2_LEN_OFS == 0 && RTE_MBUF_L3_LEN_OFS == 7 && RTE_MBUF_
 enum {
 	/* The most frames that the library takes in one call. */
 	LIBRARY_BURST = 32,
+	/* The frames that rte-rs requests after an empty poll. */
+	IDLE_REQUEST = 2,
 	/* The sum of a shorter frame costs less than taking the frame out of its burst. */
 	OFFLOADED_LEN_MIN = 256,
 	/* Buffers that a super-frame of 64 KiB can take. */
@@ -100,21 +102,48 @@ free_buffers(const struct rte_mempool *pool)
 	return rte_mempool_get_ops(pool->ops_index)->get_count(pool);
 }
 
+/* Whether this thread's cache has that many buffers. Unlike free_buffers, it reads no shared cache line. */
+static bool
+is_cached(struct rte_mempool *pool, unsigned int wanted)
+{
+	const struct rte_mempool_cache *cache = rte_mempool_default_cache(pool, rte_lcore_id());
+	return cache != NULL && cache->len >= wanted;
+}
+
+/* Moves buffers into this thread's cache, so that the next poll of an idle VM finds them there. */
+static void
+fill_cache(struct rte_mempool *pool, unsigned int wanted)
+{
+	void *buffers[IDLE_REQUEST * SUPER_FRAME_BUFFERS];
+	if (wanted <= RTE_DIM(buffers) && !is_cached(pool, wanted) &&
+	    rte_mempool_get_bulk(pool, buffers, wanted) == 0)
+		rte_mempool_put_bulk(pool, buffers, wanted);
+}
+
 uint16_t
 sluice_vhost_receive_offloaded(int vid, uint16_t ring, struct sluice_vhost_buffers *buffers,
 			       struct rte_mbuf **mbufs, uint16_t count)
 {
-	/* The library loses a frame when buffers run out in the middle of it. In the ring it can wait. */
-	unsigned int available = free_buffers(buffers->ordinary);
-	if (available < RESERVED_BUFFERS + 2 * SUPER_FRAME_BUFFERS)
-		return 0;
+	struct rte_mempool *ordinary = buffers->ordinary, *large = buffers->large;
 	count = RTE_MIN(count, LIBRARY_BURST);
-	count = RTE_MIN(count, (available - RESERVED_BUFFERS) / SUPER_FRAME_BUFFERS);
+	/* The library loses a frame when buffers run out in the middle of it. In the ring it can wait. */
+	if (!is_cached(ordinary, count * SUPER_FRAME_BUFFERS)) {
+		unsigned int available = free_buffers(ordinary);
+		if (available < RESERVED_BUFFERS + IDLE_REQUEST * SUPER_FRAME_BUFFERS)
+			return 0;
+		count = RTE_MIN(count, (available - RESERVED_BUFFERS) / SUPER_FRAME_BUFFERS);
+		if (available >= 4 * RESERVED_BUFFERS)
+			fill_cache(ordinary, count * SUPER_FRAME_BUFFERS);
+	}
 	/* The very longest frames take two. */
-	bool are_large = buffers->large != NULL && free_buffers(buffers->large) >= 2 * LIBRARY_BURST;
+	bool are_large = large != NULL && is_cached(large, 2 * count);
+	if (large != NULL && !are_large && free_buffers(large) >= 2 * LIBRARY_BURST) {
+		are_large = true;
+		if (count <= IDLE_REQUEST)
+			fill_cache(large, 2 * count);
+	}
 
-	struct rte_mempool *pool = are_large ? buffers->large : buffers->ordinary;
-	count = rte_vhost_dequeue_burst(vid, ring, pool, mbufs, count);
+	count = rte_vhost_dequeue_burst(vid, ring, are_large ? large : ordinary, mbufs, count);
 	uint16_t kept = 0;
 	for (uint16_t at = 0; at < count; at++) {
 		struct rte_mbuf *frame = mbufs[at];
@@ -123,7 +152,7 @@ sluice_vhost_receive_offloaded(int vid, uint16_t ring, struct sluice_vhost_buffe
 			continue;
 		}
 		if (are_large) {
-			frame = rte_pktmbuf_copy(frame, buffers->ordinary, 0, UINT32_MAX);
+			frame = rte_pktmbuf_copy(frame, ordinary, 0, UINT32_MAX);
 			rte_pktmbuf_free(mbufs[at]);
 			if (frame == NULL)
 				continue;

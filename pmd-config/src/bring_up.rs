@@ -303,7 +303,9 @@ fn eal_options(plan: &Plan) -> EalOptions {
     EalOptions {
         dma: crate::dma::addresses(&Root::default(), nics),
         memory: match plan.memory.pages {
-            Pages::Hugepages => rte_rs::Memory::Hugepages { mebibytes },
+            Pages::Hugepages => {
+                rte_rs::Memory::Hugepages { mebibytes: crate::plan::hugepages_by_node(plan) }
+            }
             Pages::Ordinary => rte_rs::Memory::Ordinary { mebibytes },
         },
         control_cpus: plan.control.iter().filter_map(|cpu| u16::try_from(cpu).ok()).collect(),
@@ -322,7 +324,7 @@ fn make_pool(eal: &Eal, plan: &Plan, pool: &PlannedPool) -> Result<Mempool, Brin
     };
     let options = PoolOptions {
         name: format!("frames{}", pool.numa),
-        mbufs: pool.buffers.saturating_add(pool.spare),
+        mbufs: pool.buffers.saturating_add(pool.spare).saturating_add(pool.hand_over),
         data_room: pool.data_room,
         cache: u16::try_from(pool.cache).unwrap_or(u16::MAX),
         numa_node,
@@ -362,6 +364,7 @@ fn start_device(
             1 => TransmitFree::OnePool,
             _ => TransmitFree::AnyPool,
         },
+        super_frames: plan.memory.super_frames,
     };
     let queues = device.start(&config, pool).map_err(named)?;
     Ok((RunningDevice::new(device, &interface.device, saved_settings, claim), queues))

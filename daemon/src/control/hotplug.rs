@@ -227,13 +227,14 @@ impl Control {
     }
 
     fn take_device(&mut self, now: Duration, id: InterfaceId, opened: Opened) {
-        let Opened { mut interface, queues } = opened;
+        let Opened { mut interface, queues, pollers } = opened;
         if self.hotplug.slots.opened(now, id) == Verdict::Outdated {
             drop(queues);
             return self.hotplug.threads.close(id, Arc::new(interface));
         }
         tracing::info!(interface = %interface.name, driver = interface.driver, "the device is open");
-        interface.workers = self.hotplug.assignment.attach(PortPlan { interface: id, queues });
+        interface.workers =
+            self.hotplug.assignment.attach(PortPlan { interface: id, queues, pollers });
         self.put_interface(id, Some(interface));
         self.transit.forget(id);
         self.hotplug.is_compile_due = true;

@@ -42,6 +42,8 @@ pub struct Opened {
     pub interface: Interface,
     /// The device's queues, for the workers.
     pub queues: Queues,
+    /// The workers that may poll the queues.
+    pub pollers: Vec<usize>,
 }
 
 /// The failure to open a device.
@@ -95,9 +97,10 @@ impl Opener {
                 "Reserve the hugepages that `sluice check --host` names, and restart sluiced.";
             return Err(NotOpened::unfit(why.to_owned(), Some(remedy.to_owned())));
         }
+        let planned = plan.interface(interface, device, numa);
         let (device, queues) = self
             .runtime
-            .open(id.index(), &plan.interface(interface, device, numa))
+            .open(id.index(), &planned)
             .map_err(|error| NotOpened::refused(interface, &error))?;
         if let Some(nic) = device.nic() {
             tracing::info!(
@@ -115,7 +118,7 @@ impl Opener {
         if let Some(warning) = &started.warning {
             tracing::warn!(interface = %interface.name, "{warning}");
         }
-        Ok(Opened { interface: started, queues })
+        Ok(Opened { interface: started, queues, pollers: planned.pollers })
     }
 
     /// Probes the host again if validating these interfaces depends on its NICs or kernel interfaces.

@@ -223,7 +223,7 @@ fn open_interfaces(
 ) -> Result<InitialInterfaces, FatalError> {
     let (plan, wanted) = (&opener.runtime.plan, &opener.node.interfaces);
     let (mut slots, mut assignment) =
-        (Slots::new(wanted), DeviceAssignment::new(plan.workers.len()));
+        (Slots::new(wanted), DeviceAssignment::new(plan.workers.len(), plan.memory.hand_over_ring));
     let mut table = Interfaces::default();
     let planned = plan.opening_order().into_iter().map(|(at, _)| at);
     for at in planned.chain(plan.interfaces.len()..wanted.len()) {
@@ -231,9 +231,9 @@ fn open_interfaces(
             continue;
         };
         let interface = match opener.open(id, config, &opener.host) {
-            Ok(Opened { mut interface, queues }) => {
+            Ok(Opened { mut interface, queues, pollers }) => {
                 let _ = slots.opened(clock.now(), id);
-                interface.workers = assignment.attach(PortPlan { interface: id, queues });
+                interface.workers = assignment.attach(PortPlan { interface: id, queues, pollers });
                 interface
             }
             // Exit if another gateway uses a device of the node file: most likely, a second daemon was started with the

@@ -1,5 +1,6 @@
 //! Attaches devices to running workers and detaches them, without waiting for a worker.
 
+use crate::hand_over::HandOver;
 use crate::handle::WorkerHandle;
 use crate::ports::{Attachment, PortPlan, WorkerPorts, split_device};
 use bridge_model::types::InterfaceId;
@@ -16,6 +17,8 @@ enum Command {
 struct WorkerDevices {
     polled: BTreeSet<InterfaceId>,
     waiting: VecDeque<Command>,
+    /// The hand-over rings, until the worker starts.
+    hand_over: HandOver,
 }
 
 /// Tracks which worker polls which device. Every worker gets every change, in the same order.
@@ -30,18 +33,18 @@ pub struct DeviceAssignment {
 }
 
 impl DeviceAssignment {
-    /// Creates an assignment for `workers` workers without devices.
-    pub fn new(workers: usize) -> Self {
-        let workers = (0..workers.max(1)).map(|_| WorkerDevices::default()).collect();
-        Self { workers, pending: VecDeque::new(), completed: 0 }
+    /// Creates an assignment for `workers` workers without devices. Each hand-over ring holds `hand_over` frames.
+    pub fn new(workers: usize, hand_over: usize) -> Self {
+        let mesh = HandOver::mesh(workers.max(1), hand_over).into_iter();
+        let workers = mesh.map(|hand_over| WorkerDevices { hand_over, ..WorkerDevices::default() });
+        Self { workers: workers.collect(), pending: VecDeque::new(), completed: 0 }
     }
 
     /// Distributes a device's queues, starting at the worker that polls the fewest devices. Returns the workers that
-    /// poll it.
+    /// poll it. [`poll`](Self::poll) must have reported the release of the interface's previous device.
     pub fn attach(&mut self, device: PortPlan) -> Vec<usize> {
-        let least = self.workers.iter().enumerate().min_by_key(|(_, devices)| devices.polled.len());
-        let mut next = least.map_or(0, |(worker, _)| worker);
-        let shares = split_device(self.workers.len(), &mut next, device);
+        let loads: Vec<usize> = self.workers.iter().map(|devices| devices.polled.len()).collect();
+        let shares = split_device(&loads, device);
         let mut polling = Vec::new();
         for (worker, (devices, attachment)) in self.workers.iter_mut().zip(shares).enumerate() {
             if !attachment.receive.is_empty() {
@@ -63,7 +66,7 @@ impl DeviceAssignment {
         self.pending.push_back(Some(interface));
     }
 
-    /// Returns each worker's initial queues, from the devices attached before the workers start.
+    /// Returns each worker's hand-over rings, and its queues of the devices attached so far. Call it once.
     pub fn initial_ports(&mut self) -> Vec<WorkerPorts> {
         self.pending.clear();
         let attachment = |command: Command| match command {
@@ -72,6 +75,7 @@ impl DeviceAssignment {
         };
         let ports = |devices: &mut WorkerDevices| WorkerPorts {
             attachments: devices.waiting.drain(..).filter_map(attachment).collect(),
+            hand_over: std::mem::take(&mut devices.hand_over),
         };
         self.workers.iter_mut().map(ports).collect()
     }

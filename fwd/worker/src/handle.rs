@@ -195,6 +195,8 @@ impl Heartbeat {
 
 /// Capacity of the ring of device changes. A worker applies one per iteration.
 const CHANGES: usize = 64;
+/// Maximum number of RX queues that one worker has of one device: one for each of DPDK's lcores, and a control queue.
+const RX_QUEUES: usize = 128 + 1;
 
 /// A running worker. It stops when asked, or when this is dropped.
 #[derive(Debug)]
@@ -247,7 +249,8 @@ pub fn spawn(eal: &Eal, plan: WorkerPlan) -> Result<WorkerHandle, SpawnError> {
                 }
             };
             let pace = Pace::new(rte_rs::ticks_per_second(&eal));
-            let mut running = Loop::new(Worker::new(parts), DpdkIo::new(links, pool), rings, pace);
+            let io = DpdkIo::new(links, pool, ports.hand_over);
+            let mut running = Loop::new(Worker::new(parts), io, rings, pace);
             for mut attachment in ports.attachments {
                 running.attach(&mut attachment);
             }
@@ -256,7 +259,8 @@ pub fn spawn(eal: &Eal, plan: WorkerPlan) -> Result<WorkerHandle, SpawnError> {
                 let _ = shared.status.set(status);
             }
             running.run(sharing, &shared, stall_ticks);
-            let ports = WorkerPorts { attachments: running.into_attachments() };
+            let ports =
+                WorkerPorts { attachments: running.into_attachments(), ..WorkerPorts::default() };
             drop(lcore);
             Stopped { ports, observation: observe(&shared) }
         }
@@ -357,9 +361,8 @@ impl WorkerHandle {
         stuck
     }
 
-    /// Gives the worker its queues of one more device. Every worker must get its own attachment from
-    /// [`distribute`](crate::distribute). Returns the attachment if too many changes are pending.
-    pub fn attach(&mut self, attachment: Attachment) -> Result<(), Attachment> {
+    /// Gives the worker its queues of one more device. Returns the attachment if too many changes are pending.
+    pub(crate) fn attach(&mut self, attachment: Attachment) -> Result<(), Attachment> {
         self.reclaim();
         match self.changes.push(Change::Attach(Box::new(attachment))) {
             Ok(()) => Ok(()),
@@ -371,13 +374,8 @@ impl WorkerHandle {
     /// many changes are pending; retry later.
     pub fn detach(&mut self, interface: InterfaceId) -> bool {
         // Preallocate room for the queues, since the worker must not allocate.
-        let empty = Attachment {
-            interface,
-            receive: Vec::with_capacity(16),
-            transmit: None,
-            offloads: None,
-            inbound: Vec::with_capacity(64),
-        };
+        let empty =
+            Attachment { receive: Vec::with_capacity(RX_QUEUES), ..Attachment::empty(interface) };
         self.changes.push(Change::Detach(Box::new(empty))).is_ok()
     }
 

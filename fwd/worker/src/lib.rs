@@ -19,6 +19,7 @@ mod assignment;
 mod backoff;
 mod capture;
 mod frame;
+mod hand_over;
 mod handle;
 mod hold;
 mod io;
@@ -39,5 +40,5 @@ pub use handle::{
 };
 pub use links::{LinkChange, LinkMonitor, Links};
 pub use originate::{OriginateError, Originator};
-pub use ports::{Attachment, PortPlan, WorkerPorts, distribute};
+pub use ports::{Attachment, PortPlan, WorkerPorts};
 pub use stall::Stalls;

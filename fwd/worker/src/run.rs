@@ -83,7 +83,7 @@ impl Loop {
         while let Some(polled) = self.receive.take(|polled| polled.interface == interface) {
             attachment.receive.push(polled.queue);
         }
-        self.io.detach(attachment, &mut self.worker);
+        self.io.detach(attachment);
     }
 
     /// Applies at most one device change. Called between iterations, when the TX buffers are empty.
@@ -98,6 +98,8 @@ impl Loop {
     fn apply_change(&mut self) {
         let attachment = match self.rings.changes.pop() {
             Ok(Change::Attach(mut attachment)) => {
+                // Every worker has detached the slot's previous device, but frames for it may still be in the rings.
+                self.io.drain_handed_over(&mut self.worker);
                 self.attach(&mut attachment);
                 attachment
             }
@@ -162,7 +164,7 @@ impl Loop {
         busy |= self.originate();
         self.worker.expire_fragments(now);
         self.worker.flush(&mut self.io, now);
-        if self.io.send_handed_over(&mut self.worker, &iteration) {
+        if self.io.send_handed_over(&mut self.worker) {
             busy = true;
             self.worker.publish();
         }
@@ -210,8 +212,7 @@ impl Loop {
         )]
         let deadline = Instant::now() + DRAIN_TIMEOUT;
         loop {
-            let iteration = Iteration { now: rte_rs::ticks(), pace: self.pace, sweep: Sweep::All };
-            let busy = self.io.send_handed_over(&mut self.worker, &iteration);
+            let busy = self.io.send_handed_over(&mut self.worker);
             #[expect(clippy::disallowed_methods, reason = "as above")]
             let late = Instant::now() >= deadline;
             if late || (!busy && self.io.is_hand_over_done()) {

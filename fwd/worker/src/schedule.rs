@@ -77,8 +77,6 @@ pub(crate) struct Schedule<Q> {
     idle: VecDeque<Q>,
     /// The time, in ticks, up to which elapsed intervals have been spent on polling idle queues.
     swept_until: u64,
-    /// Number of idle queues polled per interval: as many as cost the same as polling one VM.
-    per_interval: usize,
 }
 
 #[derive(Debug)]
@@ -96,13 +94,7 @@ impl<Q> Schedule<Q> {
             active: Vec::with_capacity(room),
             idle: VecDeque::with_capacity(room),
             swept_until: 0,
-            per_interval: 1,
         }
-    }
-
-    /// Polls `factor` idle queues per interval, for queues that are that much cheaper to poll than a VM.
-    pub(crate) fn cheaper_by(self, factor: usize) -> Self {
-        Self { per_interval: factor, ..self }
     }
 
     pub(crate) fn add(&mut self, queue: Q, polling: Polling) {
@@ -195,7 +187,7 @@ impl<Q> Schedule<Q> {
             Sweep::Spare => intervals.max(BATCH),
             Sweep::All => usize::MAX,
         };
-        due.saturating_mul(self.per_interval).min(self.idle.len())
+        due.min(self.idle.len())
     }
 }
 

@@ -14,7 +14,7 @@ use crate::nic::NicReport;
 use crate::queue::{RxQueue, TxQueue};
 use crate::remedy::Diagnosis;
 use crate::stats::{ExtendedStatistic, Statistics};
-use crate::vhost::VhostError;
+use crate::vhost::{SuperFrames, VhostError};
 use dpdk_sys::{rte_eth_stats, rte_eth_xstat, rte_eth_xstat_name};
 use nic::Nic;
 use open::Core;
@@ -67,6 +67,8 @@ pub struct DeviceConfig {
     pub promiscuous: bool,
     /// Whether the driver may assume that all transmitted buffers come from one pool.
     pub transmit_free: TransmitFree,
+    /// Size of the pool that the VMs with TSO share. The first of them on a NUMA node creates it.
+    pub super_frames: SuperFrames,
 }
 
 impl DeviceConfig {
@@ -79,6 +81,7 @@ impl DeviceConfig {
             mtu,
             promiscuous: true,
             transmit_free: TransmitFree::OnePool,
+            super_frames: SuperFrames::MIN,
         }
     }
 }

@@ -9,12 +9,12 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The kind of memory for packet buffers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Memory {
     /// Hugepages, allocated at start. No files remain in hugetlbfs after the process exits.
     Hugepages {
-        /// Amount in MiB.
-        mebibytes: u32,
+        /// Amount in MiB on each NUMA node, from node 0 on.
+        mebibytes: Vec<u32>,
     },
     /// Ordinary pages. They work on any host, but are slower and cannot be used for DMA.
     Ordinary {
@@ -185,13 +185,17 @@ fn arguments(options: &EalOptions) -> Result<Vec<CString>, EalError> {
         format!("--file-prefix={prefix}"),
         "--no-telemetry".to_owned(),
     ];
-    match options.memory {
+    match &options.memory {
         // Back the hugepages with one file instead of one per page: virtio-user can share at most eight files with its
         // peer.
         Memory::Hugepages { mebibytes } => args.extend([
             "--in-memory".to_owned(),
             "--single-file-segments".to_owned(),
-            format!("-m{mebibytes}"),
+            // With `-m`, DPDK would take the pages from the main lcore's node first, and never return them.
+            format!(
+                "--socket-mem={}",
+                mebibytes.iter().map(u32::to_string).collect::<Vec<_>>().join(",")
+            ),
         ]),
         // DPDK rejects `--in-memory` with `--no-huge`, in a message that names `--legacy-mem`.
         Memory::Ordinary { mebibytes } => args.extend([

@@ -73,8 +73,8 @@ pub use resident::lock_code;
 pub use shared::SharedMemory;
 pub use stats::{ExtendedStatistic, Statistics};
 pub use vhost::{
-    AcceptedOffloads, Offload, OffloadError, SUPER_FRAME_MEMORY, SocketAccess, SocketIds,
-    VHOST_SLOTS, VhostError, VhostSpec,
+    AcceptedOffloads, Offload, OffloadError, SocketAccess, SocketIds, SuperFrames, VHOST_SLOTS,
+    VhostError, VhostSpec,
 };
 
 /// Compile-time checks of the thread-safety and ownership rules in the crate documentation.

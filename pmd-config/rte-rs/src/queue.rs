@@ -273,7 +273,7 @@ impl TxQueue {
         &mut self,
         burst: &mut ArrayVec<F, N>,
     ) -> usize {
-        self.transmit_by_flow(burst, |_| 0)
+        self.transmit_by_flow(burst, &mut [(); 0], |_| 0)
     }
 
     /// Like [`transmit`](Self::transmit), but for control frames: uses the device's separate control queue if it has
@@ -288,12 +288,14 @@ impl TxQueue {
         }
     }
 
-    /// Like [`transmit`](Self::transmit), but for a VM with several rings, `flow_hash` selects each frame's ring. Other
-    /// devices never call `flow_hash`.
+    /// Like [`transmit`](Self::transmit), but for a VM with several rings, `flow_hash` selects each frame's ring. A full
+    /// ring does not hold up the others, so the sent frames need not be the first. `tags` has the caller's entry for
+    /// each frame, and those of the sent frames move to its front. Other devices use neither argument.
     #[inline]
-    pub fn transmit_by_flow<F: Into<Mbuf> + From<Mbuf>, const N: usize>(
+    pub fn transmit_by_flow<F: Into<Mbuf> + From<Mbuf>, T, const N: usize>(
         &mut self,
         burst: &mut ArrayVec<F, N>,
+        tags: &mut [T],
         flow_hash: impl Fn(&[u8]) -> u16,
     ) -> usize {
         if burst.is_empty() {
@@ -307,7 +309,7 @@ impl TxQueue {
             // SAFETY: `burst` owned the buffers exclusively, and `drain_raw` has released them.
             Transmit::Memif(queue) => unsafe { queue.transmit(raw) },
             // SAFETY: `burst` owned the buffers exclusively, and `drain_raw` has released them.
-            Transmit::Vhost(sender) => unsafe { sender.transmit(raw, flow_hash) },
+            Transmit::Vhost(sender) => unsafe { sender.transmit(raw, tags, flow_hash) },
             // SAFETY: `burst` owned the buffers exclusively, and `drain_raw` has released them.
             Transmit::Packet(sender) => unsafe { sender.transmit(raw) },
             // SAFETY: `burst` owned the buffers exclusively, and `drain_raw` has released them.

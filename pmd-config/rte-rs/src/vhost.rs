@@ -8,6 +8,7 @@
 //!   control thread ------ VhostDevice --> Socket              ^------reads-- link, counters
 //! ```
 
+mod batches;
 mod large_buffers;
 mod library;
 mod offloaded;
@@ -29,7 +30,7 @@ use port::Port;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-pub use large_buffers::SUPER_FRAME_MEMORY;
+pub use large_buffers::SuperFrames;
 pub use offloaded::{AcceptedOffloads, Offload, OffloadError};
 pub(crate) use queue::{Receiver, Sender};
 pub use socket_file::{SocketAccess, SocketIds};
@@ -150,7 +151,8 @@ impl VhostDevice {
             return Err(DeviceError::DataRoom { device, mtu, needed, room });
         }
         let socket = Arc::new(Socket::open(&self.spec, &self.port)?);
-        let (receiver, sender) = queue::pair(&socket, &self.spec, pool, u32::from(needed));
+        let large = self.spec.tso.then(|| config.super_frames.pool_beside(pool)).flatten();
+        let (receiver, sender) = queue::pair(&socket, &self.spec, pool, large, u32::from(needed));
         self.socket = Some(socket);
         Ok(Queues {
             receive: vec![RxQueue::from_vhost(receiver)],

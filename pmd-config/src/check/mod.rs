@@ -232,9 +232,9 @@ fn run_checks(node: &NodeFile, host: &Host, findings: &mut Findings) -> Option<P
             Some(nics::provisional(host, selector))
         })
     };
-    let devices = node.interfaces.iter().map(found_or_expected).collect();
+    let devices: Vec<_> = node.interfaces.iter().map(found_or_expected).collect();
     nics::check_duplicates(&context, findings);
-    let plan = name.and_then(|name| plan::plan(node, host, name, devices, findings));
+    let plan = name.and_then(|name| plan::plan(node, host, &name, &devices, findings));
     advise_persistent_hugepages(&context, findings);
     if node.interfaces.is_empty() {
         findings.warn(

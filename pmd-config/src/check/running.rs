@@ -20,8 +20,9 @@ pub fn at_start(node: &NodeFile, host: &Host) -> Result<Plan, NotReady> {
     for one in &node.interfaces {
         super::kernel::capabilities(host, one, &mut findings);
     }
-    let devices = node.interfaces.iter().map(|one| interface(node, host, one).ok()).collect();
-    let plan = name.and_then(|name| plan::plan(node, host, name, devices, &mut findings));
+    let devices: Vec<_> =
+        node.interfaces.iter().map(|one| interface(node, host, one).ok()).collect();
+    let plan = name.and_then(|name| plan::plan(node, host, &name, &devices, &mut findings));
     super::advise_persistent_hugepages(&context, &mut findings);
     plan.filter(|_| !findings.has_failed()).ok_or_else(|| not_ready(findings))
 }

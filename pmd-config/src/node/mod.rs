@@ -47,6 +47,9 @@ pub const MAX_INTERFACES: usize = bridge_model::compile::HostView::INTERFACES_MA
 /// Maximum number of interfaces that are [ethdevs](Kind::is_ethdev): `RTE_MAX_ETHPORTS` in Debian's DPDK.
 pub const MAX_ETHDEVS: usize = 32;
 
+/// Maximum number of workers. Debian's DPDK has lcore IDs 0 to 127, and the main thread uses one.
+pub const MAX_WORKERS: usize = 127;
+
 /// A parsed and validated node file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeFile {
@@ -56,6 +59,8 @@ pub struct NodeFile {
     pub name: Option<ObjectName>,
     /// The CPUs that the workers run on.
     pub cores: Cores,
+    /// Number of workers. If `None`, it follows from `cores`.
+    pub workers: Option<usize>,
     /// How long an idle worker sleeps if it shares its CPU. If `None`, the sleep time adapts to the traffic.
     pub idle_sleep: Option<Duration>,
     /// Memory for packets and queues.
@@ -208,6 +213,7 @@ fn parse_with<T>(
 fn read(source: &str, top: &Fields<'_, '_>) -> NodeFile {
     let name = top.parsed("name", NAME_HELP, str::parse).map(|at| at.value);
     let cores = read_cores(top);
+    let workers = read_workers(top, &cores);
     let idle_sleep = read_idle_sleep(top);
     let memory = read_memory(top);
     let stations = top.number("stations", 1..=1_000_000_000);
@@ -234,6 +240,7 @@ fn read(source: &str, top: &Fields<'_, '_>) -> NodeFile {
         source: source.to_owned(),
         name,
         cores,
+        workers,
         idle_sleep,
         memory,
         stations: stations.map_or(NodeFile::DEFAULT_FDB_CAPACITY, |at| at.value),
@@ -320,6 +327,18 @@ fn read_cores(top: &Fields<'_, '_>) -> Cores {
             Cores::Auto
         }
     }
+}
+
+fn read_workers(top: &Fields<'_, '_>, cores: &Cores) -> Option<usize> {
+    let workers = top.number("workers", 1..=u32::try_from(MAX_WORKERS).unwrap_or(u32::MAX))?;
+    let count = workers.value as usize;
+    if let Cores::List(list) = cores
+        && count < list.len()
+    {
+        let message = format!("workers: {count} is fewer than the {} CPUs in cores", list.len());
+        top.error(workers.span, message, "remove workers, or name fewer CPUs in cores");
+    }
+    Some(count)
 }
 
 /// Converts one item of `cores = [2, "4-7"]` to its text form.

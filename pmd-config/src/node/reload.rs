@@ -81,6 +81,7 @@ impl NodeFile {
             source: _,
             name,
             cores,
+            workers,
             idle_sleep,
             memory,
             stations,
@@ -99,6 +100,7 @@ impl NodeFile {
         let keys = [
             ("name", *name == started.name),
             ("cores", *cores == started.cores),
+            ("workers", *workers == started.workers),
             ("idle_sleep", *idle_sleep == started.idle_sleep),
             ("memory", *memory == started.memory),
             ("stations", *stations == started.stations),

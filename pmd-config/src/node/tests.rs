@@ -44,6 +44,7 @@ fn empty_node_file_yields_defaults() {
         source: "sluice.toml".to_owned(),
         name: None,
         cores: Cores::Auto,
+        workers: None,
         idle_sleep: None,
         memory: Memory::Auto,
         stations: 25_000_000,
@@ -337,7 +338,7 @@ fn unknown_key_is_rejected_with_suggestion() {
     refused(
         "eal_flags = \"-l 1\"",
         &[
-            "1:1 unknown key \"eal_flags\"; known here: allow, api, cluster, control, cores, evpn, idle_sleep, interfaces, memory, metrics, name, ovsdb, site, state, stations",
+            "1:1 unknown key \"eal_flags\"; known here: allow, api, cluster, control, cores, evpn, idle_sleep, interfaces, memory, metrics, name, ovsdb, site, state, stations, workers",
         ],
     );
     refused(

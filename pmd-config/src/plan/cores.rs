@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::check::{Findings, advice};
 use crate::cpu_set::CpuSet;
-use crate::node::Cores;
+use crate::node::{Cores, MAX_WORKERS};
 use crate::probe::{Cpu, Cpus};
 
 /// How a worker uses its CPU.
@@ -32,10 +32,12 @@ pub struct PlannedWorker {
 pub(crate) struct Demand {
     /// Whether any interface is fast enough to justify a dedicated CPU.
     pub(crate) is_fast: bool,
-    /// Number of NICs. With `cores = "auto"`, one worker is planned per NIC.
-    pub(crate) nic_count: usize,
-    /// The NUMA node with the most NICs.
-    pub(crate) numa: Option<u32>,
+    /// The preferred NUMA node of each worker for `cores = "auto"`; at least one.
+    pub(crate) nodes: Vec<Option<u32>>,
+    /// Number of leading `nodes` that get any free core. The others get only a core that the host can spare.
+    pub(crate) required: usize,
+    /// The node file's `workers`.
+    pub(crate) workers: Option<usize>,
 }
 
 /// The CPUs assigned to control threads and workers.
@@ -47,9 +49,6 @@ pub(crate) struct CorePlan {
 /// Minimum number of CPUs for busy polling. With fewer, a busy-polling worker would starve the rest of the host.
 const FEW_CPUS: usize = 4;
 
-/// Debian's DPDK has lcore IDs 0 to 127, and the main thread uses one.
-const MAX_WORKERS: usize = 127;
-
 /// The largest CPU number that a thread can be pinned to here (`CPU_SETSIZE`).
 const MAX_CPU: u32 = 1023;
 
@@ -59,10 +58,23 @@ pub(crate) fn choose(
     demand: &Demand,
     findings: &mut Findings,
 ) -> Option<CorePlan> {
-    let plan = match cores {
+    let mut plan = match cores {
         Cores::Auto => automatic(cpus, demand, findings)?,
         Cores::List(list) => listed(list, cpus, demand, findings)?,
     };
+    if let Some(count) = demand.workers.filter(|count| *count > plan.workers.len()) {
+        findings.warn(
+            "workers",
+            format!(
+                "{count} workers take turns on {} CPUs, which is slower than one on each",
+                plan.workers.len()
+            ),
+            "remove workers =, or name more CPUs in cores =",
+        );
+        let shared =
+            plan.workers.iter().map(|worker| PlannedWorker { share: Share::Shared, ..*worker });
+        plan.workers = shared.cycle().take(count).collect();
+    }
     report(&plan, cpus, findings);
     Some(plan)
 }
@@ -77,8 +89,7 @@ fn automatic(cpus: &Cpus, demand: &Demand, findings: &mut Findings) -> Option<Co
         findings.fail("CPU", "this process may run on no CPU", "taskset -p -c 0 $$");
         return None;
     }
-    // Use one hardware thread per core. Prefer isolated CPUs, then CPUs on the NICs' NUMA node, and avoid the first
-    // core, which handles interrupts and most other work.
+    // Use one hardware thread per core.
     let mut cores: Vec<&Cpu> = Vec::new();
     for cpu in &allowed {
         if !cores.iter().any(|core| core.siblings.contains(cpu.id)) {
@@ -86,20 +97,40 @@ fn automatic(cpus: &Cpus, demand: &Demand, findings: &mut Findings) -> Option<Co
         }
     }
     let first = allowed[0].id;
-    cores.sort_by_key(|cpu| {
-        let far = demand.numa.is_some_and(|numa| numa != cpu.numa);
-        (!cpus.isolated.contains(cpu.id), far, cpu.id == first, cpu.id)
-    });
-    let room = cores.len().saturating_sub(1).clamp(1, MAX_WORKERS);
-    let wanted = demand.nic_count.max(1);
     let dedicated = demand.is_fast && allowed.len() >= FEW_CPUS;
-    let mut workers: Vec<&Cpu> = cores.into_iter().take(wanted.min(room)).collect();
+    let mut workers = pick(&cores, cpus, demand);
     if allowed.len() > 1 && workers.len() == 1 && workers[0].id == first {
         // With one core of two hardware threads, the worker gets the second thread.
         workers[0] = allowed[1];
     }
     let share = if dedicated { Share::Dedicated } else { Share::Shared };
     Some(split(&workers, share, cpus))
+}
+
+/// Picks the workers' cores from `cores`, and leaves at least one for other threads if there are two.
+fn pick<'c>(cores: &[&'c Cpu], cpus: &Cpus, demand: &Demand) -> Vec<&'c Cpu> {
+    let room = cores.len().saturating_sub(1).clamp(1, MAX_WORKERS);
+    let first = cores.first().map(|cpu| cpu.id);
+    let is_isolated = |cpu: &Cpu| cpus.isolated.contains(cpu.id);
+    let has_isolated = cores.iter().any(|cpu| is_isolated(cpu));
+    let mut workers: Vec<&Cpu> = Vec::new();
+    for (at, numa) in demand.nodes.iter().enumerate() {
+        let is_far = |cpu: &Cpu| numa.is_some_and(|numa| numa != cpu.numa);
+        // The host can spare its isolated cores or, if it has none, half of each node.
+        let is_spare = |cpu: &Cpu| {
+            let on_node = |list: &[&Cpu]| list.iter().filter(|one| one.numa == cpu.numa).count();
+            if has_isolated { is_isolated(cpu) } else { on_node(&workers) < on_node(cores) / 2 }
+        };
+        let free = cores.iter().copied().filter(|cpu| !workers.contains(cpu));
+        let suitable = free.filter(|cpu| at < demand.required || (!is_far(cpu) && is_spare(cpu)));
+        // Prefer isolated CPUs, then CPUs on the NIC's node, and avoid the first core, which handles interrupts and
+        // most other work.
+        let best = suitable
+            .min_by_key(|cpu| (!is_isolated(cpu), is_far(cpu), Some(cpu.id) == first, cpu.id));
+        workers.extend(best);
+    }
+    workers.truncate(room);
+    workers
 }
 
 fn listed(

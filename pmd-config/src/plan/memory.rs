@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use rte_rs::SuperFrames;
+
 use super::{Plan, PlannedDevice, PlannedInterface, PlannedWorker};
 use crate::amount::ByteSize;
 use crate::check::Findings;
@@ -17,11 +19,13 @@ pub struct PlannedPool {
     pub buffers: u32,
     /// Number of extra buffers, for control queues and for interfaces that are added later.
     pub spare: u32,
+    /// Number of extra buffers for longer hand-over rings.
+    pub hand_over: u32,
     /// Size of each worker's cache, in buffers.
     pub cache: u32,
     /// Frame capacity of each buffer in bytes, excluding headroom.
     pub data_room: u16,
-    /// Memory of the pool without its spare buffers, including any super-frame buffers on the same node.
+    /// Memory of the pool without its extra buffers, including any super-frame buffers on the same node.
     pub size: ByteSize,
 }
 
@@ -55,6 +59,10 @@ pub struct PlannedMemory {
     pub spare: ByteSize,
     /// Whether the spare buffers also cover the NICs' extra queues. If not, no NIC gets control queues.
     pub has_control_buffers: bool,
+    /// Capacity in frames of the ring from each worker to each other one.
+    pub hand_over_ring: usize,
+    /// Size of each pool for super-frames.
+    pub super_frames: SuperFrames,
 }
 
 /// Size of a worker's mempool cache in buffers. DPDK lets the cache grow to 1.5 times this size before flushing it.
@@ -70,9 +78,11 @@ const HEADROOM: u64 = 128;
 const PER_BUFFER: u64 = 128 + 64 + 64;
 /// Bytes beyond the MTU: Ethernet header, two VLAN tags, and the per-slot overhead of packet socket rings.
 const FRAME_OVERHEAD: u64 = 14 + 8 + 80;
-/// Maximum number of frames per interface that a worker without its own transmit queue can hand to another worker: the
-/// length of `fwd-worker`'s ring.
-const HAND_OVER: u64 = 512;
+/// Buffers that the hand-over rings of one worker may hold: as many as memory allows, but at least the last.
+const HAND_OVER_SHARES: [u64; 3] = [8192, 4096, HAND_OVER_SHARE_MIN];
+const HAND_OVER_SHARE_MIN: u64 = 2048;
+/// A share is divided among at least this many rings, so that few workers need fewer buffers.
+const HAND_OVER_RINGS_MIN: u64 = 4;
 /// NICs round receive buffer sizes to multiples of this length.
 const ROOM_UNIT: u64 = 1024;
 /// Minimum data room: fits MTU 1500, and every driver accepts it.
@@ -95,11 +105,30 @@ const SPARE_NICS: u64 = 4;
 /// pages use no RAM.
 const SPARE_HEAP: ByteSize = ByteSize::mib(192);
 
-/// Returns the number of buffers that can be in an interface's rings or in transit to its queues.
-fn ring_buffers(interface: &PlannedInterface, workers: usize) -> u64 {
-    let descriptors = u64::from(interface.rx_descriptors) + u64::from(interface.tx_descriptors);
-    let without = (workers as u64).saturating_sub(u64::from(interface.queues));
-    u64::from(interface.queues) * descriptors + without * HAND_OVER
+/// Returns the capacity of each hand-over ring if each worker's rings hold at most `share` buffers.
+fn hand_over_ring(share: u64, workers: u64) -> u64 {
+    share / workers.max(HAND_OVER_RINGS_MIN)
+}
+
+/// Returns the number of buffers that can be on their way to `interfaces` in the shortest hand-over rings. Each worker
+/// without a queue of an interface uses one ring for it, and all interfaces share the rings.
+fn hand_over_buffers<'a>(
+    interfaces: impl Iterator<Item = &'a PlannedInterface>,
+    workers: usize,
+) -> u64 {
+    let workers = workers as u64;
+    let routes: u64 = interfaces.map(|one| workers.saturating_sub(one.queues.into())).sum();
+    (routes * (HAND_OVER_SHARE_MIN / HAND_OVER_RINGS_MIN))
+        .min(workers.saturating_sub(1) * HAND_OVER_SHARE_MIN)
+}
+
+/// Returns the number of buffers that can be in the rings of `interfaces` or in transit to their queues.
+fn ring_buffers(interfaces: &[&PlannedInterface], workers: usize) -> u64 {
+    let in_queues = |one: &PlannedInterface| {
+        u64::from(one.queues) * (u64::from(one.rx_descriptors) + u64::from(one.tx_descriptors))
+    };
+    let queued: u64 = interfaces.iter().copied().map(in_queues).sum();
+    queued + hand_over_buffers(interfaces.iter().copied(), workers)
 }
 
 /// Returns an upper bound of the buffers that a NIC holds outside its queue pairs. Its driver is not known yet: vmxnet3
@@ -122,14 +151,14 @@ fn with_buffers(interfaces: &[PlannedInterface]) -> impl Iterator<Item = &Planne
 /// Whether the pools of `plan` have enough buffers for the rings of the interfaces `wanted`, which replace the planned
 /// interfaces.
 pub(super) fn has_buffers_for(plan: &Plan, wanted: &[PlannedInterface]) -> bool {
-    let rings = |one: &PlannedInterface| ring_buffers(one, plan.workers.len());
-    let planned: u64 = with_buffers(&plan.interfaces).map(rings).sum();
+    let planned: Vec<_> = with_buffers(&plan.interfaces).collect();
     // Use the smallest spare count of any pool, because all new interfaces may be on one NUMA node.
     let spare = plan.pools.iter().map(|pool| u64::from(pool.spare)).min().unwrap_or_default();
     let beside = |one| if plan.memory.has_control_buffers { extra_ring_buffers(one) } else { 0 };
-    let keeping = wanted.iter().filter(|one| one.device.keeps_buffers());
-    let kept: u64 = keeping.map(|one| rings(one) + beside(one)).sum();
-    kept <= planned + spare
+    let keeping: Vec<_> = wanted.iter().filter(|one| one.device.keeps_buffers()).collect();
+    let extra: u64 = keeping.iter().copied().map(beside).sum();
+    ring_buffers(&keeping, plan.workers.len()) + extra
+        <= ring_buffers(&planned, plan.workers.len()) + spare
 }
 
 /// Plans one pool per NUMA node that has an interface.
@@ -139,9 +168,9 @@ pub(super) fn pools(
     pages: Pages,
 ) -> Vec<PlannedPool> {
     // Each interface receives into buffers on its own node; a frame may leave through any other interface.
-    let mut rings: BTreeMap<u32, u64> = BTreeMap::new();
+    let mut by_node: BTreeMap<u32, Vec<&PlannedInterface>> = BTreeMap::new();
     for interface in with_buffers(interfaces) {
-        *rings.entry(interface.numa).or_default() += ring_buffers(interface, workers.len());
+        by_node.entry(interface.numa).or_default().push(interface);
     }
     let mtu = interfaces.iter().map(|interface| u64::from(interface.mtu)).max().unwrap_or(1500);
     let room = (mtu + FRAME_OVERHEAD).next_multiple_of(ROOM_UNIT).max(ROOM_MIN);
@@ -155,26 +184,31 @@ pub(super) fn pools(
     let tx_elsewhere: u64 = with_buffers(interfaces)
         .map(|interface| u64::from(interface.queues) * u64::from(interface.tx_descriptors))
         .sum();
-    let nodes = rings.len();
-    rings
+    let nodes = by_node.len();
+    by_node
         .into_iter()
-        .map(|(numa, of_rings)| {
+        .map(|(numa, local)| {
+            let of_rings = ring_buffers(&local, workers.len());
             let others = if nodes > 1 { tx_elsewhere } else { 0 };
             let buffers = (of_rings + others + transit).next_multiple_of(64);
-            let mut here = interfaces.iter().filter(|interface| interface.numa == numa);
-            let has_tso =
-                here.any(|it| matches!(it.device, PlannedDevice::VhostUser { tso: true, .. }));
-            let super_frames = if has_tso { rte_rs::SUPER_FRAME_MEMORY } else { 0 };
+            let super_frames = if has_tso(interfaces, numa) { SuperFrames::MIN.bytes() } else { 0 };
             PlannedPool {
                 numa,
                 buffers: u32::try_from(buffers).unwrap_or(u32::MAX),
                 spare: 0,
+                hand_over: 0,
                 cache: CACHE,
                 data_room: u16::try_from(room).unwrap_or(u16::MAX),
                 size: ByteSize(pages.pool_size(buffers, room) + super_frames),
             }
         })
         .collect()
+}
+
+/// Whether a VM with TSO has its buffers on node `numa`.
+fn has_tso(interfaces: &[PlannedInterface], numa: u32) -> bool {
+    let mut here = interfaces.iter().filter(|interface| interface.numa == numa);
+    here.any(|one| matches!(one.device, PlannedDevice::VhostUser { tso: true, .. }))
 }
 
 impl Pages {
@@ -224,10 +258,17 @@ pub(super) fn memory(
             }
             Memory::Amount(amount) => amount,
         };
-        (
-            pools,
-            PlannedMemory { pages, need, amount, spare: ByteSize(0), has_control_buffers: false },
-        )
+        let ring = hand_over_ring(HAND_OVER_SHARE_MIN, demand.workers.len() as u64);
+        let memory = PlannedMemory {
+            pages,
+            need,
+            amount,
+            spare: ByteSize(0),
+            has_control_buffers: false,
+            hand_over_ring: usize::try_from(ring).unwrap_or_default(),
+            super_frames: SuperFrames::MIN,
+        };
+        (pools, memory)
     };
     let (mut pools, mut memory) = choose(demand, sized, host, findings)?;
     let PlannedMemory { pages, need, amount, .. } = memory;
@@ -256,8 +297,8 @@ pub(super) fn memory(
     Some((pools, memory))
 }
 
-/// Adds buffers for the NICs' control queues if enough memory is left, and buffers for later interfaces from at most
-/// half of the remainder.
+/// Adds buffers for the NICs' control queues if enough memory is left. At most half of the remainder goes to buffers
+/// for later interfaces, then to longer hand-over rings, then to more buffers for super-frames.
 fn add_spare(
     demand: &Demand<'_>,
     host: &HostMemory,
@@ -288,13 +329,41 @@ fn add_spare(
     let control = if memory.has_control_buffers { control } else { 0 };
     let limit = cost(control).midpoint(left);
     let spare = control + sizes.find(|more| cost(control + more) <= limit).unwrap_or_default();
+
+    // With a fixed `memory`, `left` says nothing about the hugepages of each node.
+    let fits_nodes = |bytes: u64| {
+        let fits = |pool: &PlannedPool| pool.size.0 + bytes <= host.free_hugepages(pool.numa).0;
+        pages == Pages::Ordinary || pools.iter().all(fits)
+    };
+    let fits = |bytes: u64| bytes <= limit && fits_nodes(bytes);
+    let workers = demand.workers.len() as u64;
+    let planned = |pool: &PlannedPool| {
+        let local = with_buffers(demand.interfaces).filter(|one| one.numa == pool.numa);
+        hand_over_buffers(local, demand.workers.len())
+    };
+    let planned = pools.iter().map(planned).min().unwrap_or_default();
+    let lacking = |ring: u64| (workers * workers.saturating_sub(1) * ring).saturating_sub(planned);
+    let mut rings = HAND_OVER_SHARES.into_iter().map(|share| hand_over_ring(share, workers));
+    let ring = rings.find(|ring| fits(cost(spare + lacking(*ring))));
+    let hand_over = ring.map_or(0, lacking);
+    memory.hand_over_ring =
+        ring.and_then(|ring| usize::try_from(ring).ok()).unwrap_or(memory.hand_over_ring);
+    let mut bytes = cost(spare + hand_over);
+
+    let large = SuperFrames::for_workers(u32::try_from(workers).unwrap_or_default());
+    let with_tso = pools.iter().filter(|pool| has_tso(demand.interfaces, pool.numa)).count() as u64;
+    let growth = large.bytes() - SuperFrames::MIN.bytes();
+    if fits(bytes + growth * with_tso.max(1)) {
+        memory.super_frames = large;
+        bytes += growth * with_tso;
+    }
     if demand.asked == Memory::Auto {
         let heap = if pages == Pages::Ordinary { SPARE_HEAP.0 } else { 0 };
-        memory.spare =
-            ByteSize::mib(ByteSize(cost(spare) + heap).to_mib_ceil().next_multiple_of(2));
+        memory.spare = ByteSize::mib(ByteSize(bytes + heap).to_mib_ceil().next_multiple_of(2));
     }
     for pool in pools {
         pool.spare = u32::try_from(spare).unwrap_or_default();
+        pool.hand_over = u32::try_from(hand_over).unwrap_or_default();
     }
 }
 
@@ -315,6 +384,18 @@ pub(crate) fn shares(pools: &[PlannedPool], amount: ByteSize) -> Vec<(u32, ByteS
         first.0 += amount.0.saturating_sub(of_pools);
     }
     shares
+}
+
+/// Returns the MiB of hugepages that DPDK takes at its start on each NUMA node, from node 0 on.
+pub(crate) fn hugepages_by_node(plan: &Plan) -> Vec<u32> {
+    let spare = plan.memory.spare.to_mib_ceil() / plan.pools.len().max(1) as u64;
+    let mut by_node = Vec::new();
+    for (numa, share) in shares(&plan.pools, plan.memory.amount) {
+        // The pools are in the order of their nodes.
+        by_node.resize(numa as usize, 0);
+        by_node.push(u32::try_from(share.to_mib_ceil() + spare).unwrap_or(u32::MAX));
+    }
+    by_node
 }
 
 /// Chooses hugepages if there are enough, otherwise ordinary pages, unless a NIC needs hugepages.

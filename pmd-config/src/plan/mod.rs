@@ -5,6 +5,8 @@
 
 mod cores;
 mod memory;
+mod nic_speed;
+mod numa;
 #[cfg(test)]
 mod tests;
 
@@ -14,13 +16,13 @@ use rte_rs::NicSettings;
 
 use crate::check::Findings;
 use crate::cpu_set::CpuSet;
-use crate::node::{Cores, Interface, Kind, NodeFile, ObjectName, PciAddress};
+use crate::node::{Cores, Interface, Kind, Memory, NodeFile, ObjectName, PciAddress};
 use crate::probe::Host;
 
 pub use self::cores::{PlannedWorker, Share};
 pub use self::memory::{CACHE, Pages, PlannedMemory, PlannedPool};
 
-pub(crate) use self::memory::shares;
+pub(crate) use self::memory::{hugepages_by_node, shares};
 
 /// A validated plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,10 +57,10 @@ impl Plan {
     ) -> PlannedInterface {
         let has_pool = |numa: &u32| self.pools.iter().any(|pool| pool.numa == *numa);
         let home = self.workers.first().map(|worker| worker.numa);
-        let numa = [numa, home].into_iter().flatten().find(has_pool);
-        let numa = numa.or(self.pools.first().map(|pool| pool.numa)).unwrap_or_default();
-        let queues = Queues { workers: self.workers.len(), peer_queues: self.peer_queues };
-        let mut planned = PlannedInterface::new(interface, device, numa, queues);
+        let pool = [numa, home].into_iter().flatten().find(has_pool);
+        let pool = pool.or(self.pools.first().map(|pool| pool.numa)).unwrap_or_default();
+        let queues = Queues { workers: &self.workers, peer_queues: self.peer_queues };
+        let mut planned = PlannedInterface::new(interface, (device, numa), pool, queues);
         planned.nic.control_queue &= self.memory.has_control_buffers;
         planned
     }
@@ -85,22 +87,30 @@ impl Plan {
     }
 }
 
+/// A device and its NUMA node, if it has one.
+type Located = (PlannedDevice, Option<u32>);
+
 /// The inputs that determine a device's number of queues.
 #[derive(Clone, Copy)]
-struct Queues {
-    workers: usize,
+struct Queues<'a> {
+    workers: &'a [PlannedWorker],
     peer_queues: u16,
 }
 
 impl PlannedInterface {
-    fn new(interface: &Interface, device: PlannedDevice, numa: u32, queues: Queues) -> Self {
-        let workers = u16::try_from(queues.workers).unwrap_or(u16::MAX);
-        let wanted = if device.is_peer_limited() { queues.peer_queues } else { workers };
+    /// Plans a device on node `numa` whose buffers are on node `pool`.
+    fn new(interface: &Interface, (device, numa): Located, pool: u32, queues: Queues<'_>) -> Self {
+        let pollers = numa::pollers(queues.workers, numa);
+        // RSS loads all queues alike, so each poller needs the same number of them.
+        let per_poller = queues.workers.len() / pollers.len().max(1);
+        let pairs = u16::try_from(per_poller * pollers.len()).unwrap_or(u16::MAX);
+        let wanted = if device.is_peer_limited() { queues.peer_queues } else { pairs };
         let (rx_descriptors, tx_descriptors) = device.descriptors();
         Self {
             name: interface.name.clone(),
             mtu: interface.mtu,
-            numa,
+            numa: pool,
+            pollers,
             queues: wanted.min(device.queues_max()),
             rx_descriptors: interface.nic.rx_descriptors.unwrap_or(rx_descriptors),
             tx_descriptors: interface.nic.tx_descriptors.unwrap_or(tx_descriptors),
@@ -120,8 +130,10 @@ pub struct PlannedInterface {
     pub device: PlannedDevice,
     /// The NUMA node of the interface's buffers.
     pub numa: u32,
-    /// Number of queue pairs: one per worker, up to the driver's limit, which a NIC reveals only when opened. Workers
-    /// without a queue hand their frames to those with one.
+    /// The workers that may poll the receive queues: for a NIC, those on its NUMA node if that has any.
+    pub pollers: Vec<usize>,
+    /// Number of queue pairs: one per worker, rounded down to a multiple of the pollers, and up to the driver's limit,
+    /// which a NIC reveals only when opened. Workers without a queue hand their frames to those with one.
     pub queues: u16,
     /// Descriptors per receive queue.
     pub rx_descriptors: u16,
@@ -251,62 +263,94 @@ impl PlannedDevice {
 pub(crate) fn plan(
     node: &NodeFile,
     host: &Host,
-    name: ObjectName,
-    devices: Vec<Option<(PlannedDevice, Option<u32>)>>,
+    name: &ObjectName,
+    devices: &[Option<Located>],
     findings: &mut Findings,
 ) -> Option<Plan> {
-    let nics = node.interfaces.iter().filter(|one| matches!(one.kind, Kind::Pci { .. })).count();
-    let fits = |nic_count| {
-        plan_for(node, host, name.clone(), devices.clone(), nic_count, &mut Findings::default())
-            .is_some()
+    let nics = nic_demands(node, host, devices);
+    let preferences = if nics.is_empty() { vec![None] } else { numa::preferences(&nics) };
+    let plan_with = |count: usize, findings: &mut Findings| {
+        let demand = cores::Demand {
+            is_fast: node.interfaces.iter().any(|interface| interface.kind.is_fast()),
+            nodes: preferences.iter().copied().cycle().take(count).collect(),
+            required: node.workers.unwrap_or(nics.len().max(1)),
+            workers: node.workers,
+        };
+        plan_for(node, host, name.clone(), devices, &demand, findings)
     };
-    // If memory does not suffice for one worker per NIC, fall back to one worker. Release 0.1.0 ran one worker on hosts
-    // with both NICs and other interfaces, and advised hugepages for only one.
-    let is_mixed = matches!(node.cores, Cores::Auto) && (2..node.interfaces.len()).contains(&nics);
-    if is_mixed && !fits(nics) && fits(1) {
-        findings.warn(
-            "workers",
-            format!("packet memory suffices for one worker, not for one for each of {nics} NICs"),
-            "sluice host setup",
+    // Further workers for fast NICs must not cost the hugepages or the NICs' control queues.
+    let fits = |count: usize| {
+        plan_with(count, &mut Findings::default()).is_some_and(|Plan { memory, .. }| {
+            count <= nics.len() || (memory.pages == Pages::Hugepages && memory.has_control_buffers)
+        })
+    };
+    // Hosts have the hugepages that an earlier release advised: 0.2.0 for one worker per NIC, and 0.1.0 for a single
+    // worker if there are other interfaces too.
+    let wanted = node.workers.unwrap_or(preferences.len());
+    let least = if nics.len() < node.interfaces.len() { 1 } else { nics.len().max(1) };
+    let is_automatic = node.cores == Cores::Auto && node.workers.is_none();
+    if is_automatic
+        && least < wanted
+        && !fits(wanted)
+        && let Some(count) = (least..wanted).rev().find(|count| fits(*count))
+    {
+        let plural = if count == 1 { "" } else { "s" };
+        let text = format!(
+            "packet memory suffices for {count} worker{plural}, and the NICs could use more"
         );
-        return plan_for(node, host, name, devices, 1, findings);
+        let fix = match node.memory {
+            Memory::Auto => "sluice host setup",
+            Memory::Amount(_) => "set memory = \"auto\"",
+        };
+        findings.warn("workers", text, fix);
+        return plan_with(count, findings);
     }
-    plan_for(node, host, name, devices, nics, findings)
+    plan_with(wanted, findings)
 }
 
-/// Makes a plan in which `cores = "auto"` chooses workers for `nic_count` NICs.
+/// Returns the demand of each NIC of the node file, absent ones included.
+fn nic_demands(node: &NodeFile, host: &Host, devices: &[Option<Located>]) -> Vec<numa::NicDemand> {
+    let demand = |(interface, found): (&Interface, &Option<Located>)| {
+        let Kind::Pci(selector) = &interface.kind else { return None };
+        let device = host.nic(selector).and_then(|address| host.pci_device(address));
+        let workers = nic_speed::workers(interface.nic.speed, device);
+        Some(numa::NicDemand { numa: found.as_ref().and_then(|(_, numa)| *numa), workers })
+    };
+    node.interfaces.iter().zip(devices).filter_map(demand).collect()
+}
+
+/// Makes a plan with the workers of `demand`.
 fn plan_for(
     node: &NodeFile,
     host: &Host,
     name: ObjectName,
-    devices: Vec<Option<(PlannedDevice, Option<u32>)>>,
-    nic_count: usize,
+    devices: &[Option<Located>],
+    demand: &cores::Demand,
     findings: &mut Findings,
 ) -> Option<Plan> {
-    let demand = cores::Demand {
-        is_fast: node.interfaces.iter().any(|interface| interface.kind.is_fast()),
-        nic_count,
-        numa: most_frequent(devices.iter().flatten().filter_map(|(_, numa)| *numa)),
-    };
-    let cores = cores::choose(&node.cores, &host.cpus, &demand, findings)?;
+    let cores = cores::choose(&node.cores, &host.cpus, demand, findings)?;
     let home = cores.workers.first().map_or(0, |worker| worker.numa);
     // With automatic cores, use one queue: a peer cannot know how many workers were chosen.
     let peer_queues = match node.cores {
         Cores::Auto => 1,
         Cores::List(_) => u16::try_from(cores.workers.len()).unwrap_or(u16::MAX),
     };
-    let queues = Queues { workers: cores.workers.len(), peer_queues };
+    let queues = Queues { workers: &cores.workers, peer_queues };
     let (mut interfaces, mut present) = (Vec::new(), Vec::new());
     for (interface, found) in node.interfaces.iter().zip(devices) {
         let is_present = found.is_some();
         let (device, numa) =
-            found.unwrap_or_else(|| (PlannedDevice::expected(&interface.kind), None));
-        let planned = PlannedInterface::new(interface, device, numa.unwrap_or(home), queues);
+            found.clone().unwrap_or_else(|| (PlannedDevice::expected(&interface.kind), None));
+        let planned =
+            PlannedInterface::new(interface, (device, numa), numa.unwrap_or(home), queues);
         present.extend(is_present.then(|| planned.clone()));
         interfaces.push(planned);
     }
     report_peers(&present, &cores.workers, findings);
-    report_distance(&present, &cores.workers, findings);
+    let located = node.interfaces.iter().zip(devices).filter_map(|(interface, found)| {
+        found.as_ref().map(|(device, numa)| (&interface.name, device, *numa))
+    });
+    numa::report(located, &cores.workers, findings);
     let idle = [placeholder(&name, home)];
     let demand = memory::Demand {
         asked: node.memory,
@@ -339,6 +383,7 @@ fn placeholder(name: &ObjectName, numa: u32) -> PlannedInterface {
         mtu: 1500,
         device: PlannedDevice::Null,
         numa,
+        pollers: Vec::new(),
         queues: 1,
         rx_descriptors: 0,
         tx_descriptors: 0,
@@ -360,36 +405,4 @@ fn report_peers(
         let fix = format!("give the peer {count} queues, or set cores = \"{}\"", first.cpu);
         findings.warn(format!("interface {}", interface.name), text, fix);
     }
-}
-
-fn report_distance(
-    interfaces: &[PlannedInterface],
-    workers: &[PlannedWorker],
-    findings: &mut Findings,
-) {
-    for interface in interfaces {
-        let PlannedDevice::Pci(PlannedNic { address, .. }) = &interface.device else { continue };
-        if workers.iter().any(|worker| worker.numa != interface.numa) {
-            findings.warn(
-                format!("interface {}", interface.name),
-                format!(
-                    "{address} is on NUMA {}, a worker is not: every frame crosses sockets",
-                    interface.numa
-                ),
-                format!("name CPUs of NUMA {} in cores =", interface.numa),
-            );
-        }
-    }
-}
-
-/// Returns the most frequent value; the smallest in case of a tie.
-fn most_frequent(values: impl Iterator<Item = u32>) -> Option<u32> {
-    let mut counts = std::collections::BTreeMap::<u32, usize>::new();
-    for value in values {
-        *counts.entry(value).or_default() += 1;
-    }
-    counts
-        .into_iter()
-        .max_by_key(|(value, count)| (*count, std::cmp::Reverse(*value)))
-        .map(|(v, _)| v)
 }

@@ -8,6 +8,8 @@ use crate::amount::ByteSize;
 use crate::check::check;
 use crate::probe::tests::FakeHost;
 
+mod many_workers;
+
 fn node(text: &str) -> NodeFile {
     NodeFile::parse("sluice.toml", text).unwrap_or_else(|errors| panic!("{errors}"))
 }
@@ -186,7 +188,7 @@ fn vms_with_tso_share_the_memory_for_super_frames() {
         let vm = |n| format!("interfaces.v{n} = {{kind='vhost-user', role='client', socket='/run/{n}', tso={tso}}}\n");
         planned(&FakeHost::bare(), &(vm(1) + &vm(2))).memory
     });
-    assert_eq!(with.need.0 - without.need.0, rte_rs::SUPER_FRAME_MEMORY);
+    assert_eq!(with.need.0 - without.need.0, ByteSize::mib(20).0);
     assert_eq!(with.spare, without.spare);
 }
 

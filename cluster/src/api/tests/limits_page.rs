@@ -27,7 +27,7 @@ const PRIVATE: &[[&str; 3]] = &[
     ["interfaces", "bridge-model/src/compile/input/host_view.rs", "INTERFACES_MAX"],
     ["LAGs", "bridge-model/src/compile/input/host_view.rs", "LAGS_MAX"],
     ["of these, DPDK ports", "pmd-config/src/node/mod.rs", "MAX_ETHDEVS"],
-    ["workers", "pmd-config/src/plan/cores.rs", "MAX_WORKERS"],
+    ["workers", "pmd-config/src/node/mod.rs", "MAX_WORKERS"],
     ["tunnel peers", "fwd/src/image/build.rs", "MAX_PEERS"],
     ["the same over all bridges", "fwd/src/image/class.rs", "FIRST_LIMIT"],
     ["addresses for ARP", "bridge-model/protocols/src/suppression/mod.rs", "CAPACITY"],

@@ -425,7 +425,7 @@ impl<F: Frame> Egress<F> {
             let origin = ingress.origin(rx_meta).for_egress(to);
             return self.count_drop(frame, DropReason::MtuExceeded, origin);
         }
-        match io.copy(frame).or_else(|| self.flush_and_copy(io, frame, ingress.now)) {
+        match io.copy_within_share(frame).or_else(|| self.flush_and_copy(io, frame, ingress.now)) {
             Some(copy) => self.forward(io, copy, rx_meta, to, ingress),
             None => self.count_drop(frame, DropReason::NoBuffer, ingress.origin(rx_meta)),
         }

@@ -137,13 +137,13 @@ impl<F: Frame> Egress<F> {
             io,
             interface,
             |tx_buffer| &mut tx_buffer.priority,
-            I::transmit_priority,
+            |io: &mut I, interface, frames, _| io.transmit_priority(interface, frames),
             now,
         );
         if self.deadline.is_expired(interface, || io.now(now)) {
             self.drop_expired(io, interface, now);
         }
-        self.send_queue(io, interface, |tx_buffer| &mut tx_buffer.data, I::transmit, now);
+        self.send_queue(io, interface, |tx_buffer| &mut tx_buffer.data, I::transmit_data, now);
     }
 
     #[inline]
@@ -152,19 +152,22 @@ impl<F: Frame> Egress<F> {
         io: &mut I,
         interface: InterfaceId,
         select: impl FnOnce(&mut TxBuffer<F>) -> &mut Queue<F>,
-        tx_burst: impl Fn(&mut I, InterfaceId, &mut FrameBurst<F>),
+        tx_burst: impl Fn(&mut I, InterfaceId, &mut FrameBurst<F>, &mut [TxMeta]),
         now: u64,
     ) {
         let queue = self.tx_buffers.get_mut(interface.index()).map(select);
         let Some(queue) = queue.filter(|queue| !queue.frames.is_empty()) else { return };
         let waiting = queue.frames.len().min(BURST);
-        let tx_metas = &queue.tx_metas[..waiting];
+        let tx_metas = &mut queue.tx_metas[..waiting];
         let handed = io.hand_over(interface, &mut queue.frames, tx_metas).min(waiting);
         if handed > 0 {
             self.counters.count_handed_over(handed as u64);
         }
-        let tx_metas = &tx_metas[handed..];
-        let unsent = transmit(&mut queue.frames, |frames| tx_burst(io, interface, frames));
+        let tx_metas = &mut tx_metas[handed..];
+        let unsent = transmit(&mut queue.frames, |frames| {
+            let sent = tx_metas.len().saturating_sub(frames.len());
+            tx_burst(io, interface, frames, &mut tx_metas[sent..]);
+        });
         let (sent, left) = tx_metas.split_at(tx_metas.len().saturating_sub(unsent));
         count_sent(&mut self.counters, sent);
         if unsent > 0 {

@@ -96,12 +96,6 @@ fn idle_worker_polls_a_batch_and_a_full_sweep_polls_all() {
 }
 
 #[test]
-fn cheaper_queues_are_polled_proportionally_more_often() {
-    let mut schedule = host(40).cheaper_by(8);
-    assert_eq!(polled(&mut schedule, INTERVAL, Sweep::Due, &[]).len(), 1 + 8);
-}
-
-#[test]
 fn active_and_idle_queues_can_be_removed() {
     let mut schedule = host(3);
     polled(&mut schedule, 0, Sweep::All, &[1]);

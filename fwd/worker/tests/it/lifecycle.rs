@@ -1,7 +1,7 @@
 //! Starting, watching, changing and stopping workers.
 
 use crate::support::{Gateway, TestEnv, UP0, VM1, frame};
-use fwd_worker::{PortPlan, Sharing, distribute};
+use fwd_worker::{PortPlan, Sharing};
 use rte_rs::LinkState;
 use std::time::{Duration, Instant};
 
@@ -73,10 +73,8 @@ fn device_can_be_detached_and_attached_while_workers_run() {
     far[1].expect(&frame(0xff, 1, None, 1));
 
     // Detach vm1 from every worker. Its device can stop once all queues are back.
-    for worker in 0..gateway.workers.len() {
-        assert!(gateway.workers[worker].detach(VM1));
-        gateway.wait(|gateway| gateway.workers[worker].reclaim().is_some());
-    }
+    gateway.assignment.detach(VM1);
+    gateway.wait(|gateway| gateway.assignment.poll(&mut gateway.workers) == [VM1]);
     gateway.devices[1].take().unwrap().stop().unwrap();
     let [mut up0, old, _vm2] = far;
     drop(old);
@@ -86,12 +84,11 @@ fn device_can_be_detached_and_attached_while_workers_run() {
     let (device, queues) = env.near("vm1");
     let mut vm1 = env.far("vm1");
     gateway.devices[1] = Some(device);
-    let shares = distribute(2, vec![PortPlan { interface: VM1, queues }]);
-    for (worker, share) in gateway.workers.iter_mut().zip(shares) {
-        for attachment in share.into_attachments() {
-            worker.attach(attachment).unwrap();
-        }
-    }
+    gateway.assignment.attach(PortPlan { interface: VM1, queues, pollers: Vec::new() });
+    gateway.wait(|gateway| {
+        gateway.assignment.poll(&mut gateway.workers);
+        !gateway.assignment.is_busy()
+    });
     gateway.wait_for_link(VM1, LinkState::Up);
     gateway.wait(|_| vm1.is_ready());
     up0.send(&frame(0xff, 1, Some(10), 2));

@@ -10,7 +10,8 @@ use fwd::counters::{CounterLayout, CounterSlots, Snapshot, WorkerCounters, count
 use fwd::mac::{Isa, Seed};
 use fwd::{Image, Learner, LearnerOptions, Publisher, PuntFrame, WorkerParts, publication};
 use fwd_worker::{
-    LinkMonitor, Links, PortPlan, Sharing, Stopped, WorkerHandle, WorkerPlan, distribute, spawn,
+    DeviceAssignment, LinkMonitor, Links, PortPlan, Sharing, Stopped, WorkerHandle, WorkerPlan,
+    spawn,
 };
 use rte_rs::{
     BURST, Device, DeviceConfig, DeviceSpec, Eal, EalOptions, LinkState, Mbuf, Mempool,
@@ -24,6 +25,9 @@ use tempfile::TempDir;
 
 /// The timeout for every wait, long enough for a busy machine.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Capacity of each hand-over ring.
+pub(crate) const HAND_OVER: usize = 512;
 
 /// One trunk and two access ports on one bridge.
 pub(crate) const SITE: &str = "
@@ -149,6 +153,9 @@ impl FarEnd {
 pub(crate) struct Gateway {
     pub(crate) devices: Vec<Option<Device>>,
     pub(crate) workers: Vec<WorkerHandle>,
+    /// A worker that has not started yet, and so leaves its rings alone.
+    pub(crate) late: Option<WorkerPlan>,
+    pub(crate) assignment: DeviceAssignment,
     pub(crate) monitor: LinkMonitor,
     pub(crate) publisher: Publisher,
     pub(crate) learner: Learner,
@@ -168,6 +175,16 @@ impl Gateway {
         sharing: Sharing,
         devices: Vec<(Device, Queues)>,
     ) -> Self {
+        Self::start_without(env, workers, sharing, devices, None)
+    }
+
+    fn start_without(
+        env: &TestEnv,
+        workers: usize,
+        sharing: Sharing,
+        devices: Vec<(Device, Queues)>,
+        late: Option<usize>,
+    ) -> Self {
         let layout = CounterLayout { ports: 64, trunks: 4 };
         let mut slots = CounterSlots::new(layout);
         let options = LearnerOptions {
@@ -184,11 +201,16 @@ impl Gateway {
         let links = Links::new(INTERFACES.len());
         let (devices, queues): (Vec<_>, Vec<_>) =
             devices.into_iter().map(|(device, queues)| (Some(device), queues)).unzip();
-        let ports = (0..).map(InterfaceId).zip(queues);
-        let ports = ports.map(|(interface, queues)| PortPlan { interface, queues }).collect();
+        let mut assignment = DeviceAssignment::new(workers, HAND_OVER);
+        for (interface, queues) in (0..).map(InterfaceId).zip(queues) {
+            assignment.attach(PortPlan { interface, queues, pollers: Vec::new() });
+        }
+        let shares = assignment.initial_ports();
         let mut gateway = Self {
             devices,
             workers: Vec::new(),
+            late: None,
+            assignment,
             monitor: LinkMonitor::new(links.clone()),
             publisher,
             learner,
@@ -199,7 +221,6 @@ impl Gateway {
             started: Instant::now(),
             epoch,
         };
-        let shares = distribute(workers, ports);
         for (number, (ports, receiver)) in shares.into_iter().zip(receivers).enumerate() {
             let (learn, events) = RingBuffer::new(4096);
             let (punt, punts) = RingBuffer::new(256);
@@ -227,7 +248,11 @@ impl Gateway {
                     ticks_per_second,
                 },
             };
-            gateway.workers.push(spawn(&env.eal, plan).unwrap());
+            if late == Some(number) {
+                gateway.late = Some(plan);
+            } else {
+                gateway.workers.push(spawn(&env.eal, plan).unwrap());
+            }
         }
         gateway
     }
@@ -263,9 +288,25 @@ impl Gateway {
         workers: usize,
         sharing: Sharing,
     ) -> (Self, [FarEnd; 3]) {
+        Self::link(env, |devices| Self::start(env, workers, sharing, devices))
+    }
+
+    /// Like [`with_links`](Self::with_links) with two workers, of which `late` is not started.
+    pub(crate) fn with_late_worker(env: &TestEnv, late: usize) -> (Self, [FarEnd; 3]) {
+        Self::link(env, |devices| Self::start_without(env, 2, Sharing::Shared, devices, Some(late)))
+    }
+
+    pub(crate) fn start_late_worker(&mut self, env: &TestEnv) {
+        self.workers.push(spawn(&env.eal, self.late.take().unwrap()).unwrap());
+    }
+
+    fn link(
+        env: &TestEnv,
+        start: impl FnOnce(Vec<(Device, Queues)>) -> Self,
+    ) -> (Self, [FarEnd; 3]) {
         let near = INTERFACES.map(|name| env.near(name));
         let mut far = INTERFACES.map(|name| env.far(name));
-        let mut gateway = Self::start(env, workers, sharing, near.into());
+        let mut gateway = start(near.into());
         for interface in [UP0, VM1, VM2] {
             gateway.wait_for_link(interface, LinkState::Up);
         }

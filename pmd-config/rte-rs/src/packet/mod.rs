@@ -63,7 +63,9 @@ struct Open {
     counters: Counters,
 }
 
+/// The counters of one socket, in a cache line of their own because each XDP socket has its own worker.
 #[derive(Debug, Default)]
+#[repr(align(64))]
 struct Counters {
     received_frames: AtomicU64,
     received_bytes: AtomicU64,
@@ -197,17 +199,21 @@ impl PacketDevice {
             return Statistics::default();
         };
         counters.missed_frames.fetch_add(socket.take_drops().into(), Relaxed);
+        let sum = |counter: fn(&Counters) -> &AtomicU64| -> u64 {
+            let sockets = xdp.iter().flat_map(Xdp::counters).chain([counters]);
+            sockets.map(|counters| counter(counters).load(Relaxed)).sum()
+        };
         Statistics {
-            received_frames: counters.received_frames.load(Relaxed),
-            received_bytes: counters.received_bytes.load(Relaxed),
+            received_frames: sum(|counters| &counters.received_frames),
+            received_bytes: sum(|counters| &counters.received_bytes),
             missed_frames: counters.missed_frames.load(Relaxed)
                 + xdp.as_ref().map_or(0, Xdp::drops),
-            receive_errors: counters.receive_errors.load(Relaxed),
+            receive_errors: sum(|counters| &counters.receive_errors),
             // Without buffers, frames stay in the socket, and count as missed when it overflows.
             no_buffer: 0,
-            sent_frames: counters.sent_frames.load(Relaxed),
-            sent_bytes: counters.sent_bytes.load(Relaxed),
-            transmit_errors: counters.transmit_errors.load(Relaxed),
+            sent_frames: sum(|counters| &counters.sent_frames),
+            sent_bytes: sum(|counters| &counters.sent_bytes),
+            transmit_errors: sum(|counters| &counters.transmit_errors),
         }
     }
 

@@ -4,7 +4,7 @@ use super::library::Socket;
 use super::offloaded::{AcceptedOffloads, features_for};
 use super::port::Port;
 use super::rings::{self, Rings};
-use super::{VhostSpec, large_buffers};
+use super::{VhostSpec, batches};
 use crate::mbuf::Mbuf;
 use crate::mempool::Mempool;
 use crate::queue::BURST;
@@ -34,6 +34,7 @@ pub(super) fn pair(
     socket: &Arc<Socket>,
     spec: &VhostSpec,
     pool: &Mempool,
+    large: Option<Mempool>,
     max_frame_len: u32,
 ) -> (Receiver, Sender) {
     let share = || Share {
@@ -44,7 +45,7 @@ pub(super) fn pair(
     let receiver = Receiver {
         share: share(),
         pool: pool.clone(),
-        large: spec.tso.then(|| large_buffers::pool_for(pool)).flatten(),
+        large,
         large_bursts: 0,
         first: 0,
         per_ring: MIN_REQUEST,
@@ -174,64 +175,75 @@ impl Sender {
         self.max_frame_len
     }
 
-    /// Sends at most [`BURST`] frames from the front, frees their buffers, and returns their number.
+    /// Copies at most [`BURST`] frames, each into the ring of its flow. Moves the sent frames to the front of `raw`, and
+    /// their entries to the front of `tags`. Frees their buffers, and returns their number.
     ///
     /// # Safety
     /// The caller owns the buffers, and does not use those that this call takes.
     #[inline(never)]
-    pub(crate) unsafe fn transmit(
+    pub(crate) unsafe fn transmit<T>(
         &mut self,
         raw: &mut [*mut rte_mbuf],
+        tags: &mut [T],
         flow_hash: impl Fn(&[u8]) -> u16,
     ) -> usize {
-        // SAFETY: `Mbuf` is a transparent wrapper of a buffer pointer, and the caller owns these buffers.
-        let frames: &[Mbuf] = unsafe { std::slice::from_raw_parts(raw.as_ptr().cast(), raw.len()) };
-        let mut sent = 0;
-        for part in frames[..raw.len().min(BURST)].chunks(LIBRARY_BURST) {
-            let taken = self.copy(part, &flow_hash);
-            sent += taken;
-            if taken < part.len() {
-                break;
+        let (share, port, offered) = (&self.share, &*self.share.port, raw.len().min(BURST));
+        let sent = port.burst(&port.sending, |vid| {
+            let enabled = port.rings().to_vm;
+            let Some(first) = enabled.for_flow(0) else { return 0 };
+            // SAFETY: the caller owns these buffers.
+            let frames = unsafe { as_frames(&raw[..offered]) };
+            if enabled.count() == 1 {
+                // SAFETY: the device exists during a burst, and only this queue fills its rings.
+                return unsafe { enqueue_all(share, vid, first, frames) };
             }
-        }
+            let pair_of =
+                |frame: &Mbuf| enabled.for_flow(flow_hash(frame.bytes())).unwrap_or(first);
+            let pairs: ArrayVec<u16, BURST> = frames.iter().map(pair_of).collect();
+            let taken = batches::send_by_ring(&pairs, raw, |pair, batch| {
+                // SAFETY: the caller owns these buffers.
+                let batch = unsafe { as_frames(batch) };
+                // SAFETY: the device exists during a burst, and only this queue fills its rings.
+                unsafe { enqueue_all(share, vid, pair, batch) }
+            });
+            batches::move_to_front(raw, taken);
+            batches::move_to_front(tags, taken);
+            taken.count_ones() as usize
+        });
+        // SAFETY: the caller owns these buffers, and they are freed only afterwards.
+        port.sending.count(unsafe { as_frames(&raw[..sent]) });
         #[expect(clippy::cast_possible_truncation, reason = "at most BURST")]
         let count = sent as u32;
         // SAFETY: the first `count` frames were copied to the VM, and nothing refers to their buffers any more.
         unsafe { dpdk_sys::rte_pktmbuf_free_bulk(raw.as_mut_ptr(), count) };
         sent
     }
+}
 
-    /// Copies each frame into the ring of its flow. Stops at the first frame whose ring is full, because callers
-    /// identify sent frames by position.
-    #[inline]
-    fn copy(&mut self, frames: &[Mbuf], flow_hash: impl Fn(&[u8]) -> u16) -> usize {
-        let port = &*self.share.port;
-        let count = port.burst(&port.sending, |vid| {
-            let enabled = port.rings().to_vm;
-            let Some(first) = enabled.for_flow(0) else { return 0 };
-            let frames = &frames[..frames.len().min(BURST)];
-            if enabled.count() == 1 {
-                // SAFETY: the device exists during a burst, and only this queue fills its rings.
-                return unsafe { enqueue(&self.share, vid, first, frames) };
-            }
-            let pair_of =
-                |frame: &Mbuf| enabled.for_flow(flow_hash(frame.bytes())).unwrap_or(first);
-            let pairs: ArrayVec<u16, BURST> = frames.iter().map(pair_of).collect();
-            let mut count = 0;
-            for run in pairs.chunk_by(|a, b| a == b) {
-                let frames = &frames[count..count + run.len()];
-                // SAFETY: the device exists during a burst, and only this queue fills its rings.
-                let taken = unsafe { enqueue(&self.share, vid, run[0], frames) };
-                count += taken;
-                if taken < run.len() {
-                    break;
-                }
-            }
-            count
-        });
-        port.sending.count(&frames[..count]);
-        count
+/// # Safety
+/// The caller owns the buffers.
+#[inline]
+const unsafe fn as_frames(raw: &[*mut rte_mbuf]) -> &[Mbuf] {
+    // SAFETY: `Mbuf` is a transparent wrapper of a buffer pointer, and the buffers are only borrowed.
+    unsafe { std::slice::from_raw_parts(raw.as_ptr().cast(), raw.len()) }
+}
+
+/// Copies frames into one ring until it is full, and returns how many fitted.
+///
+/// # Safety
+/// The library's device `vid` exists, and no other thread fills its rings.
+#[inline]
+unsafe fn enqueue_all(share: &Share, vid: c_int, pair: u16, frames: &[Mbuf]) -> usize {
+    let mut sent = 0;
+    for part in frames.chunks(LIBRARY_BURST) {
+        // SAFETY: the caller guarantees that the device exists and that no other thread fills its rings.
+        let taken = unsafe { enqueue(share, vid, pair, part) };
+        sent += taken;
+        if taken < part.len() {
+            break;
+        }
     }
+    sent
 }
 
 /// Copies at most [`BURST`] frames into one ring, and returns how many fitted.

@@ -45,7 +45,7 @@ fn missing_hugepages_error_suggests_command_to_reserve_them() {
     let meminfo = std::fs::read_to_string("/proc/meminfo").unwrap();
     let reserved = meminfo.lines().find_map(|line| line.strip_prefix("Hugetlb:")).unwrap();
     let reserved_kib: u32 = reserved.trim_end_matches("kB").trim().parse().unwrap();
-    let memory = Memory::Hugepages { mebibytes: reserved_kib / 1024 + 64 };
+    let memory = Memory::Hugepages { mebibytes: vec![reserved_kib / 1024 + 64] };
     let options = EalOptions { memory, ..EalOptions::ordinary(64) };
 
     let error = Eal::start(&options).unwrap_err();

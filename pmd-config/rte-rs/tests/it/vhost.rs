@@ -186,7 +186,7 @@ fn all_enabled_rings_are_polled_and_flows_stay_ordered_on_one_ring() {
             let marks = rounds.iter().flat_map(|round| (0..FLOWS).map(|flow| [flow, *round]));
             let marked = marks.map(|mark| [&frame(62, &[])[..], &mark].concat());
             let mut burst: Burst = marked.map(|one| host.world.pool.frame(&one).unwrap()).collect();
-            port.tx.transmit_by_flow(&mut burst, |frame| u16::from(frame[62]) << 13);
+            port.tx.transmit_by_flow(&mut burst, &mut [(); 0], |frame| u16::from(frame[62]) << 13);
             assert!(burst.is_empty());
         }
         for (pair, ring) in (0..).zip(&mut queues.receive) {
@@ -208,6 +208,32 @@ fn all_enabled_rings_are_polled_and_flows_stay_ordered_on_one_ring() {
 }
 
 #[test]
+fn full_ring_does_not_hold_up_the_other_rings_of_a_vm() {
+    let host = Host::new(1500);
+    let mut port = host.server();
+    let spec = DeviceSpec::virtio_user("vm", &host.socket(0), Role::Client, 2).unwrap();
+    let mut vm = Device::plug(&host.world.eal, &spec).unwrap();
+    let _queues = host.enable(&mut vm, 2);
+    wait(|| counter(&port, "tx_q1_good_packets").is_some());
+    // The last byte of a frame is its number, and odd numbers go to the second ring.
+    let numbered = |number| host.world.pool.frame(&[&frame(62, &[])[..], &[number]].concat());
+    let by_parity = |frame: &[u8]| u16::from(frame[62]) << 15;
+    let mut accepted = 0;
+    wait(|| {
+        let mut even: Burst = [0; 32].into_iter().filter_map(numbered).collect();
+        accepted += port.tx.transmit_by_flow(&mut even, &mut [(); 0], by_parity);
+        accepted > 0 && !even.is_empty()
+    });
+    let mut tags = [0, 1, 2, 3, 4, 5];
+    let mut burst: Burst = tags.into_iter().filter_map(numbered).collect();
+
+    let sent = port.tx.transmit_by_flow(&mut burst, &mut tags, by_parity);
+
+    assert_eq!((sent, tags), (3, [1, 3, 5, 0, 2, 4]));
+    assert_eq!(burst.iter().map(|frame| frame.bytes()[62]).collect::<Vec<_>>(), [0, 2, 4]);
+}
+
+#[test]
 fn device_survives_ring_changes_and_vm_exits_under_load() {
     let host = Host::new(1500);
     let Port { device, mut rx, mut tx } = host.server();
@@ -222,7 +248,7 @@ fn device_survives_ring_changes_and_vm_exits_under_load() {
             while !done.load(Ordering::Relaxed) && Instant::now() < deadline {
                 received.fetch_add(rx.receive(&mut Burst::new()) as u64, Ordering::Relaxed);
                 hash = hash.wrapping_add(9973);
-                tx.transmit_by_flow(&mut full(), |_| hash);
+                tx.transmit_by_flow(&mut full(), &mut [(); 0], |_| hash);
                 device.extended_statistics().unwrap();
             }
         });

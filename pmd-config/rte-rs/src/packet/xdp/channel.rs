@@ -3,6 +3,7 @@
 use super::XdpMode;
 use super::cursor::Cursor;
 use crate::errno::Errno;
+use crate::packet::Counters;
 use crate::packet::socket::{Socket, check, length_of};
 use libc::{SOL_XDP, c_int, xdp_desc};
 use std::marker::PhantomData;
@@ -142,6 +143,7 @@ pub(super) struct Channel {
     /// Whether frames in the transmit ring still need a `kick` system call. The receive queue makes that call, because
     /// the transmit queue may not be called again.
     pub(super) has_backlog: AtomicBool,
+    pub(super) counters: Counters,
 }
 
 impl Channel {
@@ -172,7 +174,17 @@ impl Channel {
         let options: c_int = socket.get(SOL_XDP, libc::XDP_OPTIONS)?;
         let is_zero_copy = options.cast_unsigned() & libc::XDP_OPTIONS_ZEROCOPY != 0;
         let has_backlog = AtomicBool::new(false);
-        Ok(Self { socket, fill, received, to_send, completed, memory, is_zero_copy, has_backlog })
+        Ok(Self {
+            socket,
+            fill,
+            received,
+            to_send,
+            completed,
+            memory,
+            is_zero_copy,
+            has_backlog,
+            counters: Counters::default(),
+        })
     }
 
     /// Converts a descriptor's address to a pointer into the socket's memory.

@@ -11,7 +11,7 @@ mod queue;
 
 pub(crate) use queue::{Receiver, Sender};
 
-use super::{Open, PacketDevice};
+use super::{Counters, Open, PacketDevice};
 use crate::device::{DeviceError, Queues};
 use crate::errno::Errno;
 use crate::mempool::Mempool;
@@ -94,7 +94,8 @@ impl Xdp {
         let pair = |(index, channel): (u16, &Arc<Channel>)| {
             let channels =
                 self.channels.iter().skip(index.into()).step_by(pairs.into()).cloned().collect();
-            let receiver = Receiver { index, channels, open: Arc::clone(open), pool: pool.clone() };
+            let receiver =
+                Receiver { index, channels, _open: Arc::clone(open), pool: pool.clone() };
             let sender = Sender::new(index, Arc::clone(channel), Arc::clone(open));
             (RxQueue::from_xdp(receiver), TxQueue::from_xdp(sender))
         };
@@ -104,6 +105,10 @@ impl Xdp {
 
     pub(super) const fn queues_max(&self) -> u16 {
         self.senders
+    }
+
+    pub(super) fn counters(&self) -> impl Iterator<Item = &Counters> {
+        self.channels.iter().map(|channel| &channel.counters)
     }
 
     pub(super) fn drops(&self) -> u64 {

@@ -18,7 +18,8 @@ pub(crate) struct Receiver {
     pub(crate) index: u16,
     /// The channels that only this receiver reads.
     pub(super) channels: Vec<Arc<Channel>>,
-    pub(super) open: Arc<Open>,
+    /// Keeps the device started.
+    pub(super) _open: Arc<Open>,
     pub(super) pool: Mempool,
 }
 
@@ -33,7 +34,7 @@ impl Receiver {
                 channel.wake_receiver();
             }
             if channel.has_backlog.load(Ordering::Acquire) {
-                flush(channel, &self.open);
+                flush(channel);
             }
         }
         if count == slots.len() {
@@ -49,7 +50,7 @@ impl Receiver {
         if waiting == 0 || !self.pool.allocate_bulk(&mut buffers, waiting) {
             return 0;
         }
-        let (counters, mut chunks) = (&self.open.counters, ArrayVec::<u64, BURST>::new());
+        let (counters, mut chunks) = (&channel.counters, ArrayVec::<u64, BURST>::new());
         let (mut count, mut total_len) = (0, 0);
         let copy = |xdp_desc { addr, len, .. }| {
             // SAFETY: the kernel wrote a frame of `len` bytes there, and we own the chunk until it returns to the fill
@@ -138,10 +139,10 @@ impl Sender {
         unsafe { channel.to_send.produce(copies) };
         if channel.is_zero_copy {
             if channel.to_send.needs_wakeup() {
-                kick(channel, &self.open);
+                kick(channel);
             }
-        } else if kick(channel, &self.open) {
-            flush(channel, &self.open);
+        } else if kick(channel) {
+            flush(channel);
         } else {
             // The link is down, so withdraw the queued frames. Otherwise they would be sent when the link returns, long
             // after the forwarding lease was checked.
@@ -149,7 +150,7 @@ impl Sender {
             return 0;
         }
         self.free.truncate(self.free.len() - count);
-        let counters = &self.open.counters;
+        let counters = &channel.counters;
         add(&counters.sent_frames, count);
         add(&counters.sent_bytes, total_len);
         add(&counters.transmit_errors, frames.len() - count);
@@ -158,21 +159,21 @@ impl Sender {
 }
 
 /// Kicks the channel. Returns `false` if the interface is down or gone, in which case the kernel has not read the ring.
-fn kick(channel: &Channel, open: &Open) -> bool {
+fn kick(channel: &Channel) -> bool {
     let done = channel.kick().map_err(crate::Errno::get);
     if done == Err(libc::EBUSY) {
         // The driver has dropped a frame.
-        add(&open.counters.transmit_errors, 1);
+        add(&channel.counters.transmit_errors, 1);
     }
     !matches!(done, Err(libc::ENETDOWN | libc::ENXIO))
 }
 
 /// Kicks the channel until its transmit ring stops draining. One kick sends at most 32 frames, and stops at a dropped
 /// frame.
-fn flush(channel: &Channel, open: &Open) {
+fn flush(channel: &Channel) {
     let (mut before, mut waiting) = (usize::MAX, channel.to_send.waiting());
     while (1..before).contains(&waiting) {
-        kick(channel, open);
+        kick(channel);
         (before, waiting) = (waiting, channel.to_send.waiting());
     }
     channel.has_backlog.store(waiting > 0, Ordering::Release);
