@@ -69,7 +69,7 @@ def _shared_memory(flags: int = os.MFD_HUGETLB) -> tuple[int, memoryview]:
 class Driver:
     """Negotiates those of `offloads` that the back end offers. It receives into pages, as Linux does."""
 
-    def __init__(self, listener: socket.socket, offloads: int = OFFLOADS) -> None:
+    def __init__(self, listener: socket.socket, offloads: int = OFFLOADS, receive_buffers: int = 1024) -> None:
         with listener:
             listener.settimeout(PATIENCE)
             self._socket, _ = listener.accept()
@@ -80,7 +80,7 @@ class Driver:
         file, memory = _shared_memory()
         self._tell(_SET_MEM_TABLE, struct.pack("<5Q", 1, _BASE, 2 * _HALF, _BASE, 0), file)
         os.close(file)
-        self._rx, self._tx = _Ring(memory, 0, 1024, _PAGE), _Ring(memory, 1, 64, 17 * _PAGE)
+        self._rx, self._tx = _Ring(memory, 0, receive_buffers, _PAGE), _Ring(memory, 1, 64, 17 * _PAGE)
         self._rx.available[1] = self._rx.size
         self._received = 0
         self.interrupt = self._rx.call
