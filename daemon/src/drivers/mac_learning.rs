@@ -5,6 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use pmd_config::plan::Plan;
+
 use crate::state::Shared;
 
 /// Maximum number of MAC moves queued for the control thread. More add nothing to loop detection.
@@ -17,15 +19,19 @@ pub struct LearnThread {
     thread: Option<JoinHandle<()>>,
 }
 
-/// Starts the thread.
+/// Starts the thread on the CPUs that `plan` gives it.
 ///
 /// # Errors
 /// The thread cannot be spawned.
-pub fn spawn(shared: Arc<Shared>) -> std::io::Result<LearnThread> {
+pub fn spawn(shared: Arc<Shared>, plan: &Plan) -> std::io::Result<LearnThread> {
+    let cpus: Vec<u16> = plan.learner.iter().filter_map(|cpu| u16::try_from(cpu).ok()).collect();
     let stop = Arc::new(AtomicBool::new(false));
     let stopped = Arc::clone(&stop);
     let thread = std::thread::Builder::new().name("sluice-learn".to_owned());
     let thread = thread.spawn(move || {
+        if let Err(error) = rte_rs::set_affinity(&cpus) {
+            tracing::warn!(%error, "the learning thread cannot move to the workers' NUMA node");
+        }
         // Raise the thread's priority, because frames to a MAC are flooded until it is learned.
         rte_rs::raise_priority();
         while !stopped.load(Ordering::Relaxed) {

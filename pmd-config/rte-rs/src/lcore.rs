@@ -84,7 +84,7 @@ pub fn pin_to_cpu(cpu: u16) -> Result<(), LcoreError> {
 }
 
 /// Restricts the calling thread to `cpus`.
-pub(crate) fn set_affinity(cpus: &[u16]) -> Result<(), Errno> {
+pub fn set_affinity(cpus: &[u16]) -> Result<(), Errno> {
     let set = MaybeUninit::<libc::cpu_set_t>::zeroed();
     // SAFETY: zeroes are a valid, empty set.
     let mut set = unsafe { set.assume_init() };

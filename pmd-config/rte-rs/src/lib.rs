@@ -55,7 +55,7 @@ pub use errno::Errno;
 pub use kernel::{KernelLink, KernelSettings, LinkState, UnknownInterface};
 pub use lcore::{
     LcoreError, LcoreThread, Scheduling, interrupt, minimize_timer_slack, pin_to_cpu,
-    raise_priority, request_realtime,
+    raise_priority, request_realtime, set_affinity,
 };
 pub use log::{LogLevel, LogLine};
 pub use mbuf::{HEADROOM, Mbuf, free_bulk};

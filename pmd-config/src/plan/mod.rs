@@ -31,6 +31,8 @@ pub struct Plan {
     pub name: ObjectName,
     /// The CPUs of all non-worker threads.
     pub control: CpuSet,
+    /// The control CPUs of the learning thread. The MAC table's pages go to the node of the thread that first writes them.
+    pub learner: CpuSet,
     /// The workers; at least one.
     pub workers: Vec<PlannedWorker>,
     /// The interfaces in the order of the node file, absent ones included.
@@ -365,6 +367,7 @@ fn plan_for(
     let kernel_records = crate::saved_interface::folder(node);
     Some(Plan {
         name,
+        learner: numa::near_most_workers(&control, &workers, &host.cpus),
         control,
         workers,
         interfaces,

@@ -7,6 +7,7 @@ use super::{PlannedDevice, PlannedNic, PlannedWorker};
 use crate::check::Findings;
 use crate::cpu_set::CpuSet;
 use crate::node::ObjectName;
+use crate::probe::Cpus;
 
 /// A NIC's demand for workers.
 #[derive(Clone, Copy, Debug)]
@@ -41,6 +42,19 @@ pub(super) fn pollers(workers: &[PlannedWorker], numa: Option<u32>) -> Vec<usize
     let local: Vec<usize> =
         (0..workers.len()).filter(|at| Some(workers[*at].numa) == numa).collect();
     if local.is_empty() { (0..workers.len()).collect() } else { local }
+}
+
+/// Returns the CPUs of `control` on the node with the most workers, or all of them if that node has none.
+pub(super) fn near_most_workers(
+    control: &CpuSet,
+    workers: &[PlannedWorker],
+    cpus: &Cpus,
+) -> CpuSet {
+    let count = |numa: u32| workers.iter().filter(|worker| worker.numa == numa).count();
+    let busiest = workers.iter().map(|worker| worker.numa).min_by_key(|numa| Reverse(count(*numa)));
+    let is_near = |cpu: &u32| cpus.get(*cpu).map(|cpu| cpu.numa) == busiest;
+    let near: CpuSet = control.iter().filter(is_near).collect();
+    if near.is_empty() { control.clone() } else { near }
 }
 
 /// Warns about NICs without a worker on their node. If there are none, warns about workers that poll no NIC. The two

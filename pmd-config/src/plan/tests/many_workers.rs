@@ -71,6 +71,13 @@ fn auto_sizes_each_node_by_the_speed_of_its_nics() {
 }
 
 #[test]
+fn learner_runs_on_the_node_with_the_most_workers() {
+    let (fake, text) = two_sockets(&[(X710, 0), (E810_100G, 1)]);
+    assert_eq!(planned(&fake, &text).learner.to_string(), "20-31");
+    assert_eq!(planned(&fake, &format!("cores = '1,16-31'\n{text}")).learner.to_string(), "0,2-15");
+}
+
+#[test]
 fn configured_speed_overrides_the_model() {
     let host = two_sockets(&[(E810_100G, 0)]).0.probe();
     let speeds = [None, Some(1000), Some(25_000), Some(50_000)];
