@@ -12,6 +12,9 @@ use crate::tree::{self, File, TreeError};
 /// The length at which a source file is too long, in lines; aim for half of it.
 const LONGEST_FILE: usize = 600;
 
+/// The same for a `.proto` file, which cannot be split: clients import released messages by their file.
+const LONGEST_PROTO_FILE: usize = 700;
+
 /// Path prefixes in which `unsafe` is allowed: the bindings, and the MAC table's vector kernels and memory.
 const UNSAFE_PATHS: &[&str] =
     &["pmd-config/", "fwd/src/mac/kernel", "fwd/src/mac/memory.rs", "fwd/src/isa.rs"];
@@ -100,8 +103,9 @@ fn has_word(text: &str, word: &str) -> bool {
 
 fn too_long(file: &File) -> Vec<String> {
     let lines = file.text.lines().count();
-    if is_source(&file.path) && lines >= LONGEST_FILE {
-        vec![format!("{}: {lines} lines; split it, the limit is {LONGEST_FILE}", file.path)]
+    let limit = if extension(&file.path) == "proto" { LONGEST_PROTO_FILE } else { LONGEST_FILE };
+    if is_source(&file.path) && lines >= limit {
+        vec![format!("{}: {lines} lines; split it, the limit is {limit}", file.path)]
     } else {
         Vec::new()
     }
