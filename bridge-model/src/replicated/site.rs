@@ -26,9 +26,10 @@ impl Plan {
     }
 }
 
-/// The key under which a request is remembered. Each owner has its own request IDs.
+/// The key under which a request is remembered. Each owner has its own request IDs. The separator is NUL, so that
+/// an ID such as `neutron/7` of a caller without an owner is not taken for that owner's `7`.
 fn request_key(request: &RequestId, author: &Author) -> String {
-    author.owner().map_or_else(|| request.id.clone(), |owner| format!("{owner}/{}", request.id))
+    author.owner().map_or_else(|| request.id.clone(), |owner| format!("{owner}\0{}", request.id))
 }
 
 impl Replicated {

@@ -261,14 +261,19 @@ fn only_a_credential_for_all_vids_of_a_gateway_bridge_may_change_it() {
 #[test]
 fn each_owner_has_its_own_request_ids() {
     let mut cluster = small();
-    for (digest, who, name) in [(1, PERSON, "a"), (2, NEUTRON, "b"), (3, ANSIBLE, "c")] {
-        let request = Some(RequestId { id: "1".to_owned(), digest });
+    for (digest, who, id, name) in [
+        (1, PERSON, "1", "a"),
+        (2, NEUTRON, "1", "b"),
+        (3, ANSIBLE, "1", "c"),
+        (4, PERSON, "neutron/1", "d"),
+    ] {
+        let request = Some(RequestId { id: id.to_owned(), digest });
         let action = change(vec![put(bridge(name))]);
         let command = Command { at: WallTime(0), author: author(who), request, action };
 
         let first = cluster.state.apply(10 * digest, &command);
 
-        assert_eq!(super::changed(&first).record.request.as_deref(), Some("1"));
+        assert_eq!(super::changed(&first).record.request.as_deref(), Some(id));
         assert_eq!(cluster.state.apply(10 * digest + 1, &command), first);
     }
 }
