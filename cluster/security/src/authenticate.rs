@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use axum::body::{Body, Bytes, HttpBody};
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
-use axum::http::{Extensions, HeaderMap, Method, Request, Response};
+use axum::http::{Extensions, HeaderMap, Request, Response};
 use bridge_model::replicated::{ApiRole, Replicated, Scope, TokenDigest};
 use bridge_model::text::Quoted;
 use futures_util::future::BoxFuture;
@@ -178,9 +178,7 @@ impl Authenticator {
             );
             Err(Failure::new(ErrorReason::NotInThisRelease, message))
         } else {
-            let reads = [Method::GET, Method::HEAD, Method::OPTIONS].contains(request.method());
-            // `WaitReady` only reads, and is a POST because its list of names may be long.
-            let reads = reads || path == "/v1:waitReady";
+            let reads = roles::is_rest_read(request.method(), path);
             let needed = if reads { ApiRole::Viewer } else { ApiRole::Provisioner };
             roles::require_role(&format!("{} {path}", request.method()), needed, &caller)
         };

@@ -1,5 +1,6 @@
 //! Checks a caller's role against the method table. Methods that are not in the table are refused.
 
+use axum::http::Method;
 use bridge_model::replicated::ApiRole;
 use proto::failure::Failure;
 use proto::v1::ErrorReason;
@@ -9,6 +10,11 @@ use super::{Caller, methods};
 /// Returns the minimum role for the method with this path, or `None` if there is no such method.
 pub fn required_role(path: &str) -> Option<ApiRole> {
     methods::find(path).map(|method| method.role)
+}
+
+/// Whether a REST request only reads. `waitReady` does, and is a POST because its list of names may be long.
+pub fn is_rest_read(method: &Method, path: &str) -> bool {
+    method.is_safe() || path == "/v1:waitReady"
 }
 
 /// Checks that `caller` may call the method with this path, for example `/sluice.v1.GatewayConfig/Apply`.

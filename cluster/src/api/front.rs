@@ -91,7 +91,7 @@ impl Front {
             let is_read = roles::required_role(path) == Some(ApiRole::Viewer);
             (self.grpc, Some(Rpc::find(path).ok_or_else(unknown)?), is_read)
         } else {
-            (self.rest, None, parts.method.is_safe())
+            (self.rest, None, roles::is_rest_read(&parts.method, path))
         };
         let budget = match caller(&parts.extensions)?.role {
             ApiRole::Viewer => &self.budgets.viewers,
