@@ -249,6 +249,16 @@ impl Timing {
         ms(300) + self.slack * 2
     }
 
+    /// Link watchdog: the interval at which the daemon reports to it.
+    pub fn watchdog_interval(&self) -> Duration {
+        (ms(5) + self.slack / 32).min(ms(50))
+    }
+
+    /// The longest time for which a protocol packet, such as a heartbeat over the underlay, waits for its thread.
+    pub fn protocol_poll(&self) -> Duration {
+        (ms(1) + self.slack / 256).min(ms(4))
+    }
+
     /// Switchover: how long the new forwarder, once allowed to forward, waits for the old forwarder's last frames.
     pub fn switchover_settle(&self) -> Duration {
         ms(20) + self.slack / 4

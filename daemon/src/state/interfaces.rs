@@ -76,7 +76,7 @@ impl InterfaceTable {
     }
 }
 
-/// A flag with which device threads wake the control thread.
+/// A flag with which other threads wake one listening thread.
 #[derive(Debug, Default)]
 pub struct Wakeup {
     is_set: AtomicBool,

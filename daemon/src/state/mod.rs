@@ -48,7 +48,7 @@ use crate::state::clock::Clock;
 use crate::state::conditions::{Condition, ConditionTracker};
 use crate::state::drop_samples::Samples;
 use crate::state::events::Events;
-use crate::state::interfaces::InterfaceTable;
+use crate::state::interfaces::{InterfaceTable, Wakeup};
 use crate::state::lldp::Neighbors;
 use crate::state::ports::PortView;
 use crate::state::protocols::ProtocolState;
@@ -285,6 +285,8 @@ pub struct Shared {
     pub recent_macs: Mutex<Arc<RecentMacs>>,
     /// Wakes the MAC sync thread when the site or the MAC table has changed.
     pub mac_sync_due: Notify,
+    /// Wakes the thread of the link watchdog, which sleeps while this host has no trunk.
+    pub site_changed: Wakeup,
     pub workers: Vec<WorkerView>,
     /// The capture handle of each worker.
     pub tappers: Mutex<Vec<CaptureControl>>,
@@ -330,6 +332,7 @@ impl Shared {
             learning,
             recent_macs: Mutex::default(),
             mac_sync_due: Notify::new(),
+            site_changed: Wakeup::default(),
             workers,
             tappers: Mutex::default(),
             interfaces: InterfaceTable::default(),
@@ -364,6 +367,7 @@ impl Shared {
         // Drop the old site after releasing the lock, because freeing a large one is slow.
         let old = std::mem::replace(&mut *self.site.write(), site);
         self.mac_sync_due.notify_one();
+        self.site_changed.notify();
         drop(old);
     }
 

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bridge_model::replicated::NodeId;
 use openraft::ServerState;
@@ -19,6 +20,14 @@ use crate::types::convert::vote_to_proto;
 /// no elections, and their heartbeats would be most of the leader's work.
 const FEW_LEARNERS: usize = 16;
 const LEARNER_STRIDE: u64 = 5;
+/// Slow fail-over timers lengthen the election timeout, so fewer heartbeats suffice: one in this many at most, which
+/// still renews a follower's leader lease twice before it ends.
+const MAX_STRIDE: u32 = 3;
+
+/// Returns after how many intervals the next heartbeat is sent.
+fn stride(interval: Duration, slack: Duration) -> u64 {
+    (1..MAX_STRIDE).find(|stride| slack < interval * 8 * *stride).unwrap_or(MAX_STRIDE).into()
+}
 
 /// Sends heartbeats and checks the quorum until the node stops.
 pub(super) async fn run(shared: Arc<Shared>) {
@@ -85,10 +94,14 @@ pub(super) async fn run(shared: Arc<Shared>) {
             continue;
         }
         let learners = metrics.membership_config.membership().learner_ids().count();
-        if learners > FEW_LEARNERS && !iteration.is_multiple_of(LEARNER_STRIDE) {
+        let voter_stride = stride(shared.timing.heartbeat, shared.slack());
+        let learner_stride = if learners > FEW_LEARNERS { LEARNER_STRIDE } else { voter_stride };
+        if iteration.is_multiple_of(learner_stride) {
+            if let Err(error) = shared.raft.trigger().heartbeat().await {
+                tracing::debug!(%error, "no heartbeat");
+            }
+        } else if iteration.is_multiple_of(voter_stride) {
             send_voter_heartbeats(&shared, &metrics, &mut heartbeats);
-        } else if let Err(error) = shared.raft.trigger().heartbeat().await {
-            tracing::debug!(%error, "no heartbeat");
         }
     }
 }
@@ -102,5 +115,20 @@ fn send_voter_heartbeats(shared: &Shared, metrics: &Metrics, heartbeats: &mut Jo
     {
         let (links, vote) = (Arc::clone(&shared.links), vote_to_proto(&metrics.vote));
         heartbeats.spawn(async move { links.send_heartbeat(&callee, vote).await });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::Timing;
+
+    #[test]
+    fn slow_timers_thin_out_heartbeats_within_half_the_leader_lease() {
+        let Timing { heartbeat, election_min, .. } = Timing::default();
+        let at = |slack| stride(heartbeat, Duration::from_millis(slack));
+
+        assert_eq!([0, 399, 400, 980, 2000].map(at), [1, 1, 2, 3, 3]);
+        assert!(heartbeat * MAX_STRIDE <= election_min / 2);
     }
 }

@@ -75,12 +75,16 @@ pub(super) enum Received {
 }
 
 /// The watchdog's end of the socket pair: its standard input.
-#[derive(Default)]
 pub(super) struct FarEnd {
     connections: Vec<RawFd>,
+    buffer: Vec<u8>,
 }
 
 impl FarEnd {
+    pub(super) fn new() -> Self {
+        Self { connections: Vec::new(), buffer: vec![0; LINE_BYTES] }
+    }
+
     /// Waits up to `timeout` for the next line.
     pub(super) fn receive_line(&mut self, timeout: Duration) -> Received {
         let input = io::stdin();
@@ -90,7 +94,7 @@ impl FarEnd {
             if !matches!(poll(&mut fds, timeout), Ok(1)) {
                 return Received::Timeout;
             }
-            match receive(input.as_raw_fd()) {
+            match receive(input.as_raw_fd(), &mut self.buffer) {
                 Ok((line, connections)) if line == CONNECTIONS => {
                     for old in std::mem::replace(&mut self.connections, connections) {
                         // The descriptor is released even if `close` fails.
@@ -115,15 +119,15 @@ impl FarEnd {
 }
 
 /// Receives a line and its descriptors. An empty line means that the socket is closed.
-fn receive(socket: RawFd) -> nix::Result<(String, Vec<RawFd>)> {
-    let (mut line, mut control) = (vec![0; LINE_BYTES], nix::cmsg_space!([RawFd; MAX_FDS]));
-    let mut parts = [IoSliceMut::new(&mut line)];
+fn receive(socket: RawFd, buffer: &mut [u8]) -> nix::Result<(String, Vec<RawFd>)> {
+    let mut control = nix::cmsg_space!([RawFd; MAX_FDS]);
+    let mut parts = [IoSliceMut::new(buffer)];
     let message = recvmsg::<()>(socket, &mut parts, Some(&mut control), MsgFlags::empty())?;
     let descriptors = message.cmsgs().into_iter().flatten().flat_map(|part| match part {
         ControlMessageOwned::ScmRights(descriptors) => descriptors,
         _ => Vec::new(),
     });
     let (len, descriptors) = (message.bytes, descriptors.collect());
-    line.truncate(len);
-    Ok((String::from_utf8_lossy(&line).into_owned(), descriptors))
+    let line = buffer.get(..len).unwrap_or_default();
+    Ok((String::from_utf8_lossy(line).into_owned(), descriptors))
 }

@@ -46,13 +46,12 @@ use nics::NicLinks;
 /// Command-line option that runs the program as the watchdog process.
 const OPTION: &str = "--guard-carrier";
 
-/// Interval between heartbeats to the watchdog.
-const BEAT: Duration = Duration::from_millis(5);
-/// Number of heartbeats between rescans of the connections. Rescans are periodic because a peer may reconnect before
-/// its link is seen to be down.
-const RESCAN_BEATS: u32 = 200;
-/// Time after which a heartbeat is overdue. From then on the daemon is checked every `POLL`.
-const OVERDUE: Duration = Duration::from_millis(7);
+/// Interval between heartbeats of a host without a trunk. A new site ends the wait early.
+const IDLE_INTERVAL: Duration = Duration::from_millis(500);
+/// Interval between rescans of the connections. Rescans are periodic because a peer may reconnect before its link is
+/// seen to be down.
+const RESCAN_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval at which the daemon is checked while a heartbeat is overdue.
 const POLL: Duration = Duration::from_millis(2);
 
 /// A set of kernel interface indexes, or of NICs' interface IDs.
@@ -69,6 +68,8 @@ struct WatchedLinks {
     down: Links,
     /// Extra time that the site's fail-over timers add to every timeout.
     slack: Duration,
+    /// The time until the next heartbeat.
+    interval: Duration,
 }
 
 /// This host's trunk links, grouped by which process can take them down.
@@ -84,7 +85,12 @@ struct Trunks {
 impl Trunks {
     fn of(shared: &Shared, leases: &LeaseKeeper) -> Self {
         let (site, table) = (shared.site(), shared.interfaces.all());
-        let mut kernel = WatchedLinks { slack: leases.timing().slack, ..WatchedLinks::default() };
+        let timing = leases.timing();
+        let mut kernel = WatchedLinks {
+            slack: timing.slack,
+            interval: IDLE_INTERVAL,
+            ..WatchedLinks::default()
+        };
         let (mut nics, mut connected) = (kernel.clone(), BTreeSet::new());
         let transit = transit::members(&site.topology, &site.view);
         for trunk in site.topology.trunks.values().filter(|trunk| trunk.admin.is_up()) {
@@ -93,7 +99,10 @@ impl Trunks {
                 leases.with_gateway(|gateway| gateway.hears(host, &trunk.gateway_bridge))
             });
             let links = site.topology.links_of_trunk(trunk).iter();
-            let here = links.filter(|link| link.host == shared.host.name);
+            let mut here = links.filter(|link| link.host == shared.host.name).peekable();
+            if here.peek().is_some() {
+                kernel.interval = timing.watchdog_interval();
+            }
             let interfaces = here.filter_map(|link| site.view.interface_id(&link.interface));
             for id in interfaces {
                 let interface = table.get(id);
@@ -123,9 +132,9 @@ impl WatchedLinks {
     fn line(&self) -> String {
         let list =
             |links: &Links| links.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
-        let Self { all, shared, transit: transit_links, down, slack } = self;
+        let Self { all, shared, transit: transit_links, down, slack, interval } = self;
         let lists = [all, shared, transit_links, down].map(list).join(" ");
-        format!("{} {lists}", slack.as_millis())
+        format!("{} {} {lists}", slack.as_millis(), interval.as_millis())
     }
 
     /// Parses the output of [`Self::line`]. Returns `None` for anything else.
@@ -133,11 +142,12 @@ impl WatchedLinks {
         let list = |text: &str| -> Option<Links> {
             text.split(',').filter(|part| !part.is_empty()).map(|part| part.parse().ok()).collect()
         };
-        let (slack, lists) = line.split_once(' ')?;
-        let slack = Duration::from_millis(slack.parse().ok()?);
-        let mut lists = lists.split(' ').map(list);
-        let mut next = || lists.next().flatten();
-        Some(Self { all: next()?, shared: next()?, transit: next()?, down: next()?, slack })
+        let mut words = line.split(' ');
+        let mut time = || words.next()?.parse().ok().map(Duration::from_millis);
+        let (slack, interval) = (time()?, time()?);
+        let mut next = || list(words.next()?);
+        let (all, shared, transit_links, down) = (next()?, next()?, next()?, next()?);
+        Some(Self { all, shared, transit: transit_links, down, slack, interval })
     }
 
     /// Returns the links to take down after a stall of `silence`.
@@ -207,6 +217,7 @@ impl Drop for LinkWatchdog {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
+            thread.thread().unpark();
             // The join fails only if the thread panicked, and then there is nothing left to stop.
             let _ = thread.join();
         }
@@ -252,15 +263,16 @@ fn send_heartbeats(
     let _ = rte_rs::request_realtime();
     let mut detectors: Vec<StallDetector> =
         shared.workers.iter().map(|_| StallDetector::default()).collect();
-    let (mut was_down, mut were_connected, mut beats) = (Links::new(), BTreeSet::new(), 0_u32);
+    let (mut was_down, mut were_connected) = (Links::new(), BTreeSet::new());
+    let (mut slept, mut scanned) = (Duration::ZERO, Duration::ZERO);
+    shared.site_changed.listen();
     while !stop.load(Ordering::Relaxed) {
         let Trunks { kernel: mut watched, mut nics, connected } = Trunks::of(shared, leases);
-        beats = beats.wrapping_add(1);
-        if connected != were_connected
-            || beats.is_multiple_of(RESCAN_BEATS) && !connected.is_empty()
+        let now = shared.now();
+        if connected != were_connected || now >= scanned + RESCAN_INTERVAL && !connected.is_empty()
         {
             channel.send_connections(&connected)?;
-            were_connected = connected;
+            (were_connected, scanned) = (connected, now);
         }
         for (detector, worker) in detectors.iter_mut().zip(&shared.workers) {
             let timeout = if worker.is_dedicated {
@@ -268,7 +280,7 @@ fn send_heartbeats(
             } else {
                 Timing::WATCHDOG_SHARED_CORE
             };
-            let silence = detector.stalled_for(worker.last_iteration());
+            let silence = detector.stalled_for(worker.last_iteration(), slept);
             watched.down.extend(watched.links_to_drop(silence, timeout));
             nics.down.extend(nics.links_to_drop(silence, timeout));
         }
@@ -282,7 +294,13 @@ fn send_heartbeats(
             }
             was_down = watched.down;
         }
-        std::thread::sleep(BEAT);
+        if watched.interval == IDLE_INTERVAL {
+            std::thread::park_timeout(IDLE_INTERVAL);
+            slept = Duration::ZERO;
+        } else {
+            std::thread::sleep(watched.interval);
+            slept = watched.interval;
+        }
     }
     channel.send_line(SHUTDOWN)
 }
@@ -291,17 +309,17 @@ fn send_heartbeats(
 #[derive(Default)]
 struct StallDetector {
     last_iteration: u64,
-    /// Heartbeats since the worker's last iteration. Counting heartbeats instead of time ignores pauses of the whole
-    /// machine.
-    since: u32,
+    /// The heartbeat intervals since the worker's last iteration. Unlike the clock, their sum ignores pauses of the
+    /// whole machine.
+    since: Duration,
 }
 
 impl StallDetector {
-    fn stalled_for(&mut self, last_iteration: u64) -> Duration {
+    fn stalled_for(&mut self, last_iteration: u64, slept: Duration) -> Duration {
         let has_progressed =
             std::mem::replace(&mut self.last_iteration, last_iteration) != last_iteration;
-        self.since = if has_progressed { 0 } else { self.since.saturating_add(1) };
-        BEAT * self.since
+        self.since = if has_progressed { Duration::ZERO } else { self.since + slept };
+        self.since
     }
 }
 
@@ -318,10 +336,10 @@ pub fn watch() {
     let _ = rte_rs::lock_code();
     let _ = rte_rs::request_realtime();
     let daemon = parent_id();
-    let (mut watched, mut far_end) = (WatchedLinks::default(), channel::FarEnd::default());
+    let (mut watched, mut far_end) = (WatchedLinks::default(), channel::FarEnd::new());
     let (mut silence, mut down) = (Duration::ZERO, Links::new());
     loop {
-        let wait = if silence.is_zero() { OVERDUE } else { POLL };
+        let wait = if silence.is_zero() { watched.interval + POLL } else { POLL };
         let lost = match far_end.receive_line(wait) {
             Received::Line(line) if line == SHUTDOWN => return set(&down, KernelLink::set_up),
             Received::Line(line) => {
@@ -427,6 +445,7 @@ mod tests {
             transit: transit_links,
             down,
             slack,
+            interval: Duration::from_millis(35),
         };
         for watched in [WatchedLinks::default(), some] {
             assert_eq!(WatchedLinks::parse(&watched.line()), Some(watched));
@@ -442,7 +461,7 @@ mod tests {
 
         #[test]
         fn any_parsed_watchdog_line_round_trips(
-            line in prop_oneof![".{0,40}", "[0-9]{1,21}( [0-9,]{0,12}){3,5}"],
+            line in prop_oneof![".{0,40}", "[0-9]{1,21} [0-9]{1,4}( [0-9,]{0,12}){3,5}"],
         ) {
             if let Some(watched) = WatchedLinks::parse(&line) {
                 prop_assert_eq!(WatchedLinks::parse(&watched.line()), Some(watched));
@@ -497,10 +516,9 @@ mod tests {
     #[test]
     fn stall_time_counts_heartbeats_without_worker_progress() {
         let mut detector = StallDetector::default();
-        assert_eq!(detector.stalled_for(7), Duration::ZERO);
-        assert_eq!(detector.stalled_for(7), BEAT);
-        assert_eq!(detector.stalled_for(7), 2 * BEAT);
-        assert_eq!(detector.stalled_for(8), Duration::ZERO);
+        let slept = Duration::from_millis(5);
+        let stalls = [7, 7, 7, 8].map(|iteration| detector.stalled_for(iteration, slept));
+        assert_eq!(stalls, [Duration::ZERO, slept, 2 * slept, Duration::ZERO]);
     }
 
     #[test]

@@ -29,7 +29,7 @@ use crate::drivers::failover::LeaseKeeper;
 use crate::state::clock::Clock;
 use crate::state::protocols::{ProtocolState, ProtocolView, Statistics};
 
-/// Maximum sleep while any protocol is active, which bounds the delay of a frame.
+/// Maximum sleep during a switchover, announcements or shutdown.
 const SLEEP: Duration = Duration::from_millis(1);
 /// Maximum sleep on a host without an underlay.
 const SLEEP_IDLE: Duration = Duration::from_millis(10);
@@ -65,6 +65,8 @@ pub(super) struct Thread {
     statistics: Statistics,
     lateness: Lateness,
     poll_barrier: PollBarrier,
+    /// Maximum sleep while any protocol is active. A copy, because reading the fail-over timers takes a lock.
+    poll_interval: Duration,
     published: Duration,
     expired: Duration,
 }
@@ -109,6 +111,7 @@ impl Thread {
             statistics: Statistics::default(),
             lateness: Lateness::default(),
             poll_barrier: PollBarrier::default(),
+            poll_interval: SLEEP,
             published: Duration::ZERO,
             expired: Duration::ZERO,
         };
@@ -330,6 +333,7 @@ impl Thread {
         if now.saturating_sub(self.expired) >= EXPIRE_INTERVAL {
             self.expired = now;
             self.expire(now);
+            self.poll_interval = self.leases.timing().protocol_poll();
             let has_siblings = self.leases.with_gateway(|gateway| gateway.claims().has_siblings());
             self.underlay.machine.set_reach_test(now, has_siblings);
         }
@@ -347,12 +351,16 @@ impl Thread {
     }
 
     fn sleep_time(&self) -> Duration {
-        let has_work = !self.facts.table.links.is_empty()
+        let has_protocols = !self.facts.table.links.is_empty()
             || !self.lags.is_empty()
-            || !self.relay.is_empty()
-            || !self.transmitter.announcements.is_empty()
             || !self.facts.suppress.is_empty();
-        let longest = if has_work { SLEEP } else { SLEEP_IDLE };
+        let longest = if !self.relay.is_empty() || !self.transmitter.announcements.is_empty() {
+            SLEEP
+        } else if has_protocols {
+            self.poll_interval
+        } else {
+            SLEEP_IDLE
+        };
         let now = self.clock.now();
         // Back off while a deadline waits for a worker: polling at real-time priority would take that worker's CPU.
         let back_off = self.poll_barrier.waited(now).min(SLEEP);
