@@ -21,8 +21,10 @@ use crate::state::{SiteView, ports};
 impl Control {
     /// Checks that this host can run `site`, without applying it. Returns the compiler's notes.
     pub(super) fn check(&mut self, site: &Arc<Topology>) -> Result<Vec<String>, Failure> {
-        let entering = entering(&self.shared.site().topology, site, &self.view.host);
+        let running = self.shared.site();
+        let entering = entering(&running.topology, site, &self.view.host);
         let mut view = self.view.clone();
+        view.assume_new_lags_up(&running.topology, site);
         for (port, vid) in entering {
             let blocked = view.blocked.entry(port).or_default();
             blocked.vids.entry(vid).or_insert(DropReason::VlanEntering);

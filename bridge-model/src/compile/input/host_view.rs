@@ -11,7 +11,7 @@ use crate::catalog::reason::DropReason;
 use crate::election;
 use crate::replicated::NodeId;
 use crate::reuse::Quarantine;
-use crate::topology::{LinkAttachment, LinkKey, VlanSet};
+use crate::topology::{LinkAttachment, LinkKey, Topology, VlanSet};
 use crate::types::{InterfaceId, MacAddr, Name, VlanId};
 
 /// Whether a device has carrier.
@@ -213,6 +213,26 @@ impl HostView {
                 self.interfaces.iter().any(|one| one.name == *name && one.link == Link::Up)
             }
             LinkAttachment::Lag(name) => self.lags_up.contains(name),
+        }
+    }
+
+    /// Counts as up each LAG of this host's underlay that `site` starts or changes, if a member has carrier. For a check
+    /// of `site` before it runs: such a LAG has had no chance to come up.
+    pub fn assume_new_lags_up(&mut self, running: &Topology, site: &Topology) {
+        let old_links = running.hosts.get(&self.host).map(|host| host.underlay.as_slice());
+        let links = site.hosts.get(&self.host).into_iter().flat_map(|host| &host.underlay);
+        for lag in links.filter_map(|link| site.lag_of_link(link)) {
+            let mut old_lags = old_links.into_iter().flatten().map(|link| link.attachment.lag());
+            let is_in_use = old_lags.any(|name| name == Some(&lag.name))
+                || running.trunk_on_lag(&lag.name).is_some();
+            let is_running = is_in_use && running.lags.get(&lag.name) == Some(lag);
+            let has_carrier = lag.members.iter().any(|member| {
+                member.host == self.host
+                    && self.is_up(&LinkAttachment::Interface(member.interface.clone()))
+            });
+            if !is_running && has_carrier {
+                self.lags_up.insert(lag.name.clone());
+            }
         }
     }
 

@@ -72,6 +72,26 @@ fn c2_link_has_a_path_while_its_lag_is_up_with_the_smallest_mtu() {
 }
 
 #[test]
+fn check_counts_a_new_lag_as_up_only_if_a_member_has_carrier() {
+    let site = topology(SITE);
+    let unused = topology(&SITE.replace("lag: bond0", "interface: eth3"));
+    let narrower = topology(&SITE.replace(", {host: h, interface: eth2}", ""));
+    for (running, link, is_up) in [
+        (&unused, Link::Up, true),
+        (&narrower, Link::Up, true),
+        (&unused, Link::Down, false),
+        (&site, Link::Up, false),
+    ] {
+        let mut view = view(&["eth1", "eth2"]);
+        (view.interfaces[0].link, view.interfaces[1].link) = (Link::Down, link);
+
+        view.assume_new_lags_up(running, &site);
+
+        assert_eq!(paths(&compiled(&site, &view), "far").0.len(), usize::from(is_up));
+    }
+}
+
+#[test]
 fn c7_link_mac_depends_on_host_and_lag_but_on_no_member() {
     let mac = |text: &str, view: &HostView| site(text, view).tables.underlay.links[0].mac;
     let both = up(&["eth1", "eth2"]);
