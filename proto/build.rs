@@ -6,8 +6,9 @@ use std::{env, fs};
 
 use prost::Message;
 
-const FILES: [&str; 25] = [
+const FILES: &[&str] = &[
     "v1/capture",
+    "v1/changes",
     "v1/cluster",
     "v1/config",
     "v1/counters",
@@ -42,7 +43,7 @@ const WITH_SETTINGS: [&str; 2] = [".sluice.v1.Interface", ".sluice.v1.InterfaceS
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=proto");
     let out = PathBuf::from(env::var_os("OUT_DIR").ok_or("cargo sets OUT_DIR")?);
-    let files = FILES.map(|name| format!("proto/sluice/{name}.proto"));
+    let files: Vec<_> = FILES.iter().map(|name| format!("proto/sluice/{name}.proto")).collect();
 
     let descriptors = protox::compile(&files, ["proto"])?;
     let encoded = descriptors.encode_to_vec();

@@ -26,6 +26,9 @@ pub const LARGEST_ANSWER_BYTES: usize = 64 << 20;
 /// The request header in which a client names the member that should respond. The response echoes it.
 pub const HOST_HEADER: &str = "sluice-host";
 
+/// The request header whose text is compared in place of the request when a request ID is repeated.
+pub const FINGERPRINT_HEADER: &str = "sluice-request-fingerprint";
+
 /// The largest request that one member relays to another.
 pub const RELAYED_REQUEST_BYTES: usize = 256 << 10;
 

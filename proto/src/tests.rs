@@ -83,9 +83,10 @@ fn descriptor_set_includes_imported_files_and_every_service() {
         .collect();
     let all = [
         "GatewayCapture",
+        "GatewayConfig",
+        "GatewayChanges",
         "GatewayRecovery",
         "GatewayCluster",
-        "GatewayConfig",
         "GatewayCounters",
         "GatewayCredentials",
         "GatewayEvents",

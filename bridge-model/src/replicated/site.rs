@@ -63,7 +63,9 @@ impl Replicated {
 
     /// Applies a change of the site, unless its request has already been answered.
     pub(super) fn change_once(&mut self, index: u64, command: &Command) -> Result<Answer, Refusal> {
-        if let Some(answer) = self.previous_answer(command)? {
+        if let Some(request) = &command.request
+            && let Some(answer) = self.previous_answer(request, &command.author)?
+        {
             return Ok(answer);
         }
         let plan = self.plan(&command.action, &command.author);
@@ -98,10 +100,16 @@ impl Replicated {
         }
     }
 
-    /// The earlier response, if the command is a retry.
-    fn previous_answer(&self, command: &Command) -> Result<Option<Answer>, Refusal> {
-        let Some(request) = &command.request else { return Ok(None) };
-        let Some(remembered) = self.answered(request, &command.author) else { return Ok(None) };
+    /// The earlier response, if the request is a retry.
+    ///
+    /// # Errors
+    /// The ID belongs to a different request, or to one that was refused.
+    pub fn previous_answer(
+        &self,
+        request: &RequestId,
+        author: &Author,
+    ) -> Result<Option<Answer>, Refusal> {
+        let Some(remembered) = self.answered(request, author) else { return Ok(None) };
         if remembered.request.digest != request.digest {
             return Err(Refusal::RequestIdReused(request.id.clone()));
         }
@@ -169,6 +177,16 @@ impl Replicated {
             self.check_no_pending_confirm()?;
         }
         Ok(Plan { is_beside_pending, ..Plan::new(Cause::Rollback(to), objects) })
+    }
+
+    /// The site as it was at `revision`.
+    ///
+    /// # Errors
+    /// The history does not have that revision.
+    pub fn site_at(&self, revision: Revision) -> Result<Topology, Refusal> {
+        let mut site = Topology::clone(&self.topology);
+        site.apply_changes(&self.changes_back_to(revision)?);
+        Ok(site)
     }
 
     /// The object changes that undo everything after a revision.

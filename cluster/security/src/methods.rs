@@ -74,6 +74,11 @@ macro_rules! method_table {
             "/sluice.v1.GatewayConfig/Watch" => Viewer, Local,
                 rest: (Get "/v1:watch", Query, watch);
 
+            "/sluice.v1.GatewayChanges/GetAnswer" => Viewer, Local;
+            "/sluice.v1.GatewayChanges/ExportRevision" => Viewer, Local;
+            // The handler of `CheckOnHost` also requires the role of a dry run.
+            "/sluice.v1.GatewayChanges/CheckOnHost" => Viewer, Relayed;
+
             "/sluice.v1.GatewayReadiness/WaitReady" => Viewer, Local,
                 rest: (Post "/v1:waitReady", Body, wait_ready);
             "/sluice.v1.GatewayReadiness/GetHostReadiness" => Viewer, Relayed;

@@ -18,6 +18,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::caller::{self, AccessControl};
+use super::config::SizeBudget;
 use super::{Backend, LocalHost};
 
 /// Method paths, as used by the method table and the audit log.
@@ -198,6 +199,7 @@ impl GatewayCluster for ClusterService {
         &self,
         request: Request<Streaming<v1::SnapshotChunk>>,
     ) -> Result<Response<v1::RestoreResponse>, Status> {
+        let budget = SizeBudget::of(&request)?;
         let (_, extensions, mut chunks) = request.into_parts();
         let work = async |author| {
             let _restoring = self.restoring.try_lock().map_err(|_| {
@@ -205,7 +207,7 @@ impl GatewayCluster for ClusterService {
                 Failure::new(v1::ErrorReason::Overloaded, why)
             })?;
             let collected = snapshot::collect(&mut chunks).await?;
-            snapshot::restore(&*self.backend, &*self.host, author, collected).await
+            snapshot::restore(&*self.backend, &*self.host, author, collected, budget).await
         };
         // The request is a stream, so there is no message to digest for the audit log until it has ended.
         let empty_request = v1::SnapshotRequest {};

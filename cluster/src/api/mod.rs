@@ -43,7 +43,9 @@ use bridge_model::topology::{LinkKey, ObjectRef, Topology};
 use bridge_model::types::{Name, Revision};
 use failover::readiness::HostLinks;
 use proto::failure::Failure;
+use proto::limits::FINGERPRINT_HEADER;
 use proto::v1;
+use tonic::metadata::MetadataMap;
 
 pub use admin::ClusterService;
 pub use authority::AuthorityFilter;
@@ -65,6 +67,11 @@ pub fn digest(bytes: &[u8]) -> u64 {
     bytes.iter().take(8).fold(0, |sum, byte| sum << 8 | u64::from(*byte))
 }
 
+/// Returns the [`digest`] of a request's fingerprint, if it has one. It takes the place of the request's own digest.
+pub fn fingerprint(metadata: &MetadataMap) -> Option<u64> {
+    metadata.get(FINGERPRINT_HEADER).map(|text| digest(text.as_bytes()))
+}
+
 /// The interface through which the API services use the host that they run on.
 #[tonic::async_trait]
 pub trait LocalHost: std::fmt::Debug + Send + Sync + 'static {
@@ -79,6 +86,12 @@ pub trait LocalHost: std::fmt::Debug + Send + Sync + 'static {
     /// those, so it causes no refusal.
     async fn check_owned(&self, site: Arc<Topology>) -> Result<Vec<String>, Failure> {
         self.check(site, true).await
+    }
+
+    /// Checks that this host can run `site`, on behalf of the member that received the change. Returns only the notes
+    /// that the change causes and that no other host could know.
+    async fn check_for_member(&self, site: Arc<Topology>) -> Result<Vec<String>, Failure> {
+        self.check_owned(site).await
     }
 
     /// Checks that this host can run the site of a snapshot. A backup is exempt from checks that were introduced after

@@ -227,6 +227,7 @@ async fn revisions(State(services): State<Services>, parts: Parts) -> HandlerRes
         page_size: query.number("pageSize")?,
         page_token: query.text("pageToken"),
         object: query.text("object"),
+        revision: query.number("revision")?,
     };
     query.end()?;
     message(&services.config.list_revisions(service_request(&parts, request)).await?)
@@ -318,6 +319,7 @@ async fn create(
         validate_only: query.flag("validateOnly")?,
         owner: query.text("owner"),
         force: query.flag("force")?,
+        confirm_timeout: query.duration("confirmTimeout")?,
     };
     query.end()?;
     let is_done = !request.validate_only;
@@ -354,6 +356,7 @@ async fn update(
         validate_only: query.flag("validateOnly")?,
         owner: query.text("owner"),
         force: query.flag("force")?,
+        confirm_timeout: query.duration("confirmTimeout")?,
     };
     query.end()?;
     message(&services.config.update_resource(service_request(&parts, request)).await?)
@@ -374,6 +377,7 @@ async fn remove(
         validate_only: query.flag("validateOnly")?,
         owner: query.text("owner"),
         force: query.flag("force")?,
+        confirm_timeout: query.duration("confirmTimeout")?,
     };
     query.end()?;
     message(&services.config.delete_resource(service_request(&parts, request)).await?)

@@ -18,6 +18,7 @@ use futures_util::TryStreamExt as _;
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
 use proto::limits::{CONNECTIONS, LARGEST_ANSWER_BYTES, STREAMS};
+use proto::v1::gateway_changes_server::GatewayChangesServer;
 use proto::v1::gateway_cluster_server::GatewayClusterServer;
 use proto::v1::gateway_config_server::GatewayConfigServer;
 use proto::v1::gateway_credentials_server::GatewayCredentialsServer;
@@ -149,6 +150,7 @@ impl Api {
         let names = [
             "",
             "sluice.v1.GatewayConfig",
+            "sluice.v1.GatewayChanges",
             "sluice.v1.GatewayCluster",
             "sluice.v1.GatewayCredentials",
             "sluice.v1.GatewayReadiness",
@@ -171,6 +173,7 @@ impl Api {
             extra(&config),
             GatewayConfigServer::new(config.clone())
                 .max_encoding_message_size(LARGEST_ANSWER_BYTES),
+            GatewayChangesServer::new(config.clone()),
             GatewayClusterServer::new(cluster.clone()),
             GatewayCredentialsServer::new(credentials),
             GatewayReadinessServer::new(ReadinessService::new(config.clone())),

@@ -1,6 +1,7 @@
 //! Tests of the API over a real socket: gRPC with the generated clients, REST with raw HTTP.
 
 mod admin;
+mod changes;
 mod conditions;
 mod documents;
 mod limits;

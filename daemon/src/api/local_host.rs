@@ -1,5 +1,6 @@
 //! This host's [`LocalHost`] implementation: validates sites, and reports programming progress and conditions.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -140,6 +141,13 @@ impl LocalHost for Local {
 
     async fn check_owned(&self, site: Arc<Topology>) -> Result<Vec<String>, Failure> {
         self.check_site(site, EditCheck::Skip).await
+    }
+
+    async fn check_for_member(&self, site: Arc<Topology>) -> Result<Vec<String>, Failure> {
+        let mut notes = self.control.check(site, EditCheck::Skip).await?;
+        let old: HashSet<_> = self.shared.site().notes.iter().map(ToString::to_string).collect();
+        notes.retain(|note| !old.contains(note));
+        Ok(notes)
     }
 
     async fn check_restored(&self, site: Arc<Topology>) -> Result<(), Failure> {

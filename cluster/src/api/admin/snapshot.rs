@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use bridge_model::replicated::{Action, Answer, Author, Refusal, Replicated};
+use bridge_model::replicated::{Action, Answer, Author, Changed, Refusal, Replicated};
 use bridge_model::topology::Topology;
 use prost::Name as _;
 use proto::failure::Failure;
@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::super::config::check_capacity;
+use super::super::config::{Reach, SizeBudget, check_capacity, notes_of_other_hosts};
 use super::super::{Backend, LocalHost};
 use crate::intake::{DECODED_STATE_BYTES, decoded_size};
 
@@ -94,6 +94,7 @@ pub(super) async fn restore(
     host: &dyn LocalHost,
     author: Author,
     collected: Collected,
+    budget: SizeBudget,
 ) -> Result<v1::RestoreResponse, Failure> {
     let Collected { site, validate_only, force } = collected;
     let author = Author { force, ..author };
@@ -103,29 +104,22 @@ pub(super) async fn restore(
     host.check_restored(Arc::clone(&site)).await?;
     let state = backend.state();
     let note = if *state.topology == *site { None } else { host.site_file_note(None).await };
-    let notes = note.into_iter().collect();
+    let mut notes: Vec<String> = note.into_iter().collect();
     if validate_only {
         let (_, record) = state.preview(&action, &author).map_err(|no| Failure::from(&no))?;
-        let differences = count(record.objects.len());
-        return Ok(v1::RestoreResponse { revision: state.revision.0, differences, notes });
+        let change = (&*state, &*site, record.objects.as_slice());
+        notes.extend(notes_of_other_hosts(backend, change, Reach::Affected, &[]).await);
+        return Ok(budget.restore_response(state.revision, &record.differences(), notes));
     }
     match backend.propose(action, author, None).await?.answer {
-        Answer::Changed(changed) => Ok(v1::RestoreResponse {
-            revision: changed.record.revision.0,
-            differences: count(changed.record.objects.len()),
-            notes,
-        }),
-        Answer::Unchanged(revision) => {
-            Ok(v1::RestoreResponse { revision: revision.0, ..Default::default() })
+        Answer::Changed(Changed { record, .. }) => {
+            Ok(budget.restore_response(record.revision, &record.differences(), notes))
         }
+        Answer::Unchanged(revision) => Ok(budget.restore_response(revision, &[], Vec::new())),
         Answer::Refused(refusal) => Err((&refusal).into()),
         Answer::Numbered(_) | Answer::Done => Err(Failure::new(
             ErrorReason::Internal,
             "the state machine gave an unexpected answer to a restore",
         )),
     }
-}
-
-fn count(objects: usize) -> u32 {
-    u32::try_from(objects).unwrap_or(u32::MAX)
 }

@@ -19,10 +19,11 @@ use prost::Message as _;
 use proto::failure::Failure;
 use proto::v1::ErrorReason;
 use tokio::time::Instant;
+use tonic::metadata::MetadataMap;
 
-use super::super::{Backend, LocalHost, wire};
+use super::super::{Backend, LocalHost, fingerprint, wire};
 use super::size_limit::{Offset, SizeBudget};
-use super::{exceeded, in_background};
+use super::{Reach, exceeded, in_background, notes_of_other_hosts};
 use crate::host::SILENCE;
 
 /// How long a response waits for the workers to apply the change.
@@ -45,7 +46,7 @@ pub(super) struct ChangeOptions {
 }
 
 /// The result of a successful or validated change.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Outcome {
     /// The revision of the site after the change.
     pub(super) revision: Revision,
@@ -93,8 +94,11 @@ impl From<Refusal> for Rejected {
     }
 }
 
-/// Returns a digest of the method name and the request.
-pub(super) fn digest(method: &str, request: &impl prost::Message) -> u64 {
+/// Returns a digest of the request's fingerprint or, without one, of the method name and the request.
+pub(super) fn digest(metadata: &MetadataMap, method: &str, request: &impl prost::Message) -> u64 {
+    if let Some(digest) = fingerprint(metadata) {
+        return digest;
+    }
     let mut bytes = method.as_bytes().to_vec();
     bytes.push(0);
     bytes.extend(request.encode_to_vec());
@@ -104,6 +108,7 @@ pub(super) fn digest(method: &str, request: &impl prost::Message) -> u64 {
 /// The preview of an action.
 struct Plan {
     site: Arc<Topology>,
+    objects: Vec<ObjectChange>,
     differences: Vec<Difference>,
     /// Whether the author acts as an owner, and changes only that owner's objects.
     is_owned: bool,
@@ -114,7 +119,8 @@ impl Plan {
         let (site, record) = state.preview(action, author)?;
         let owner = author.owner();
         let is_owned = owner.is_some() && record.objects.iter().all(|change| change.is_of(owner));
-        Ok(Self { site, differences: record.differences(), is_owned })
+        let differences = record.differences();
+        Ok(Self { site, objects: record.objects, differences, is_owned })
     }
 }
 
@@ -178,27 +184,21 @@ impl Changer {
             // flight cannot succeed.
             return self.propose_unchecked(action, options, begun).await;
         }
-        let Plan { site, differences, is_owned } = planned?;
+        let Plan { site, objects, differences, is_owned } = planned?;
         let idle = differences.is_empty();
         if !idle {
             check_capacity(&self.meter, &action, &state.topology, &site).await?;
         }
-        let notes = if is_owned {
+        let mut notes = if is_owned {
             self.host.check_owned(Arc::clone(&site)).await?
         } else {
             self.check_with_site_file(&site, &options, idle).await?
         };
-        let rest = Outcome {
-            revision: state.revision,
-            differences,
-            recorded: None,
-            notes,
-            programmed: false,
-            elapsed: Duration::ZERO,
-            deadline: None,
-            leader: String::new(),
-            silent: Vec::new(),
-        };
+        let reach = if options.validate_only { Reach::Affected } else { Reach::Named };
+        let change = (&*state, &*site, objects.as_slice());
+        let others = notes_of_other_hosts(&*self.backend, change, reach, &notes).await;
+        notes.extend(others);
+        let rest = Outcome { revision: state.revision, differences, notes, ..Outcome::default() };
         if options.validate_only {
             return Ok(rest);
         }
@@ -211,7 +211,7 @@ impl Changer {
             return Ok(self.wait_for_workers(rest, begun).await);
         }
         let proposed = self.backend.propose(action, options.author, options.request).await?;
-        let outcome = self.outcome(&proposed.answer, proposed.leader, rest)?;
+        let outcome = self.outcome(&proposed.answer, Some(proposed.leader), rest)?;
         Ok(self.wait_for_workers(outcome, begun).await)
     }
 
@@ -246,23 +246,28 @@ impl Changer {
         begun: Instant,
     ) -> Result<Outcome, Rejected> {
         let proposed = self.backend.propose(action, options.author, options.request).await?;
-        let rest = Outcome {
-            revision: Revision::default(),
-            differences: Vec::new(),
-            recorded: None,
-            notes: outdated_note(&self.backend.state(), &proposed.answer).into_iter().collect(),
-            programmed: false,
-            elapsed: Duration::ZERO,
-            deadline: None,
-            leader: String::new(),
-            silent: Vec::new(),
-        };
-        let outcome = self.outcome(&proposed.answer, proposed.leader, rest)?;
+        self.replay(&proposed.answer, Some(proposed.leader), begun).await
+    }
+
+    /// Turns an answer that was given without local checks, possibly long ago, into an outcome.
+    pub(super) async fn replay(
+        &self,
+        answer: &Answer,
+        leader: Option<NodeId>,
+        begun: Instant,
+    ) -> Result<Outcome, Rejected> {
+        let notes = outdated_note(&self.backend.state(), answer).into_iter().collect();
+        let outcome = self.outcome(answer, leader, Outcome { notes, ..Outcome::default() })?;
         Ok(self.wait_for_workers(outcome, begun).await)
     }
 
-    fn outcome(&self, answer: &Answer, leader: NodeId, rest: Outcome) -> Result<Outcome, Rejected> {
-        let leader = self.member_name(leader);
+    fn outcome(
+        &self,
+        answer: &Answer,
+        leader: Option<NodeId>,
+        rest: Outcome,
+    ) -> Result<Outcome, Rejected> {
+        let leader = leader.map(|leader| self.member_name(leader)).unwrap_or_default();
         match answer {
             Answer::Changed(changed) => Ok(Outcome {
                 revision: changed.record.revision,
@@ -351,6 +356,7 @@ impl Outcome {
             elapsed: Some(wire::duration(self.elapsed)),
             leader: self.leader,
             silent_hosts: self.silent,
+            confirm_deadline: self.deadline.map(proto::replicated::timestamp),
             ..Default::default()
         };
         budget.spend(response.encoded_len());

@@ -2,6 +2,7 @@
 //! that it omits. An etag guards that read, so the state machine refuses the edit if the object has changed.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bridge_model::replicated::{Change, Edit, Etag, Object, Preconditions, Presence, Replicated};
 use bridge_model::topology::ObjectRef;
@@ -64,9 +65,13 @@ impl Draft {
     }
 
     /// Returns the edits and their preconditions (revision and etags) as one change.
-    pub(super) fn change(&self, expected: Option<Revision>) -> Change {
+    pub(super) fn change(
+        &self,
+        expected: Option<Revision>,
+        confirm_timeout: Option<Duration>,
+    ) -> Change {
         let preconditions = Preconditions { revision: expected, etags: self.etags.clone() };
-        Change { edits: self.edits.clone(), preconditions, confirm_timeout: None }
+        Change { edits: self.edits.clone(), preconditions, confirm_timeout }
     }
 
     /// Whether the change was refused only because the draft was based on stale state.
@@ -226,6 +231,15 @@ pub(super) fn ownership(step: &Step) -> (&str, bool) {
     }
 }
 
+/// The `confirm_timeout` of a step.
+pub(super) const fn confirm_timeout(step: &Step) -> Option<&pbjson_types::Duration> {
+    match step {
+        Step::Create(request) => request.confirm_timeout.as_ref(),
+        Step::Update(request) => request.confirm_timeout.as_ref(),
+        Step::Delete(request) => request.confirm_timeout.as_ref(),
+    }
+}
+
 /// Validates and returns the steps of a batch.
 pub(super) fn steps(request: &v1::BatchChangeRequest) -> Result<Vec<RequestedStep<'_>>, BadField> {
     let count = request.steps.len();
@@ -237,7 +251,11 @@ pub(super) fn steps(request: &v1::BatchChangeRequest) -> Result<Vec<RequestedSte
     }
     let step = |(number, step): (usize, &'_ v1::batch_change_request::Step)| {
         let missing = || bad(&format!("steps[{number}]"), &"expected create, update or delete");
-        let (owner, force) = ownership(step.step.as_ref().ok_or_else(missing)?);
+        let step = step.step.as_ref().ok_or_else(missing)?;
+        if confirm_timeout(step).is_some_and(|own| Some(own) != request.confirm_timeout.as_ref()) {
+            return Err(bad(&format!("steps[{number}]"), &"set `confirm_timeout` on the batch"));
+        }
+        let (owner, force) = ownership(step);
         if !owner.is_empty() && owner != request.owner || force && !request.force {
             return Err(bad(&format!("steps[{number}]"), &"set `owner` and `force` on the batch"));
         }

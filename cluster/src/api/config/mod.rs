@@ -1,8 +1,10 @@
 //! The `GatewayConfig` gRPC service.
 
 mod change;
+mod changes_service;
 mod document;
 mod draft;
+mod other_hosts;
 mod read;
 mod service;
 mod size_limit;
@@ -30,6 +32,7 @@ pub(super) use self::change::check_capacity;
 use self::change::{ChangeOptions, Changer, Outcome, Rejected};
 pub use self::document::{Replacing, exceeded, read_whole, truncated};
 use self::draft::{Draft, DraftError, RequestedStep};
+pub(super) use self::other_hosts::{Reach, notes_of_other_hosts};
 pub(super) use self::size_limit::SizeBudget;
 pub use self::watch::StreamPermit;
 use super::caller::{AccessControl, acting_as};
@@ -141,7 +144,8 @@ impl ConfigService {
     async fn change_object(&self, step: &Step, options: ChangeOptions) -> Result<Outcome, Failure> {
         let (owner, force) = draft::ownership(step);
         let options = ChangeOptions { author: acting_as(options.author, owner, force)?, ..options };
-        self.change_objects(&[RequestedStep { step, number: None }], 0, options).await
+        let confirm = confirm_timeout(draft::confirm_timeout(step))?;
+        self.change_objects(&[RequestedStep { step, number: None }], 0, confirm, options).await
     }
 
     /// Applies the steps as one change, and retries if they were based on stale state.
@@ -149,6 +153,7 @@ impl ConfigService {
         &self,
         asked: &[RequestedStep<'_>],
         expected: u64,
+        confirm_timeout: Option<Duration>,
         options: ChangeOptions,
     ) -> Result<Outcome, Failure> {
         let mut state = self.backend().state();
@@ -158,7 +163,7 @@ impl ConfigService {
             }
             let failure = match Draft::new(&state, asked) {
                 Ok(draft) => {
-                    let change = draft.change(wire::revision(expected));
+                    let change = draft.change(wire::revision(expected), confirm_timeout);
                     match self.changer.change(change, options.clone()).await {
                         Ok(outcome) => return Ok(outcome),
                         Err(rejected) if draft.is_outdated(&rejected) => draft.blame(rejected),
@@ -358,9 +363,9 @@ fn edits(document: Topology, prune: bool) -> Vec<Edit> {
     objects.map(|object| Edit::Put(object, Presence::Any)).collect()
 }
 
-/// Returns the request's commit-confirmed timeout, if it has one.
-fn confirm_timeout(request: &v1::ApplyRequest) -> Result<Option<Duration>, Failure> {
-    let Some(span) = &request.confirm_timeout else { return Ok(None) };
+/// Validates the commit-confirmed timeout of a request.
+fn confirm_timeout(span: Option<&pbjson_types::Duration>) -> Result<Option<Duration>, Failure> {
+    let Some(span) = span else { return Ok(None) };
     let time = wire::parse_duration("confirm_timeout", span)?;
     if CONFIRM_TIMEOUT_RANGE.contains(&time) {
         return Ok(Some(time));

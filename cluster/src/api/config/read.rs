@@ -4,7 +4,9 @@ use std::collections::HashMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use bridge_model::replicated::{Etag, HistoryTruncated, MemberRole, Record, Replicated, Stamp};
+use bridge_model::replicated::{
+    Etag, HistoryTruncated, MemberRole, Record, Refusal, Replicated, Stamp,
+};
 use bridge_model::topology::{Filter, ObjectRef};
 use bridge_model::types::{Name, Revision};
 use prost::Message as _;
@@ -234,6 +236,13 @@ pub(super) fn revisions(
 ) -> Result<v1::ListRevisionsResponse, Failure> {
     if let Some(offset) = Offset::from_token(&request.page_token) {
         return further_differences(state, offset, budget);
+    }
+    if let Some(revision) = wire::revision(request.revision) {
+        if state.history.record(revision).is_none() {
+            let (oldest, newest) = (state.history.oldest(), state.revision);
+            return Err(Failure::from(&Refusal::RevisionUnknown { revision, oldest, newest }));
+        }
+        return further_differences(state, Offset::first(revision), budget);
     }
     let len = match usize::try_from(request.page_size) {
         Ok(0) => REVISIONS_DEFAULT,

@@ -25,7 +25,7 @@ use super::{
 const EXPORT_CHUNK_BYTES: usize = 1 << 20;
 
 /// Method paths, as used by the method table and the audit log.
-mod path {
+pub(super) mod path {
     pub(super) const APPLY: &str = "/sluice.v1.GatewayConfig/Apply";
     pub(super) const RELOAD: &str = "/sluice.v1.GatewayConfig/Reload";
     pub(super) const EXPORT: &str = "/sluice.v1.GatewayConfig/Export";
@@ -35,7 +35,7 @@ mod path {
     pub(super) const CREATE: &str = "/sluice.v1.GatewayConfig/CreateResource";
     pub(super) const UPDATE: &str = "/sluice.v1.GatewayConfig/UpdateResource";
     pub(super) const DELETE: &str = "/sluice.v1.GatewayConfig/DeleteResource";
-    pub(super) const BATCH: &str = "/sluice.v1.GatewayConfig/BatchChange";
+    pub(in super::super) const BATCH: &str = "/sluice.v1.GatewayConfig/BatchChange";
     pub(super) const CONFIRM: &str = "/sluice.v1.GatewayConfig/Confirm";
     pub(super) const ROLLBACK: &str = "/sluice.v1.GatewayConfig/Rollback";
     pub(super) const LIST_REVISIONS: &str = "/sluice.v1.GatewayConfig/ListRevisions";
@@ -84,7 +84,7 @@ impl GatewayConfig for ConfigService {
         request: Request<v1::ApplyRequest>,
     ) -> Result<Response<v1::ApplyResponse>, Status> {
         let budget = SizeBudget::of(&request)?;
-        let (_, extensions, request) = request.into_parts();
+        let (metadata, extensions, request) = request.into_parts();
         let work = async |author| {
             let bytes = request.document.len();
             if bytes > DOCUMENT_BYTES {
@@ -94,6 +94,7 @@ impl GatewayConfig for ConfigService {
             // The digest omits the expected revision, because a retrying client may have seen the revision that its
             // first attempt created.
             let digest = digest(
+                &metadata,
                 "Apply",
                 &v1::ApplyRequest {
                     request_id: String::new(),
@@ -105,11 +106,11 @@ impl GatewayConfig for ConfigService {
             let author = caller::acting_as(author, &request.owner, request.force)?;
             let options =
                 change_options(author, (&request.request_id, digest), request.validate_only)?;
-            self.apply_document(&request, confirm_timeout(&request)?, options).await
+            let confirm = confirm_timeout(request.confirm_timeout.as_ref())?;
+            self.apply_document(&request, confirm, options).await
         };
         let asked = (request.request_id.as_str(), &request);
         let outcome = self.access.perform(&extensions, path::APPLY, asked, work).await?;
-        let confirm_deadline = outcome.deadline.map(proto::replicated::timestamp);
         let answer = outcome.into_response(budget);
         Ok(Response::new(v1::ApplyResponse {
             revision: answer.revision,
@@ -117,7 +118,7 @@ impl GatewayConfig for ConfigService {
             programmed: answer.programmed,
             elapsed: answer.elapsed,
             notes: answer.notes,
-            confirm_deadline,
+            confirm_deadline: answer.confirm_deadline,
             leader: answer.leader,
             silent_hosts: answer.silent_hosts,
             omitted: answer.omitted,
@@ -202,11 +203,11 @@ impl GatewayConfig for ConfigService {
         request: Request<v1::CreateResourceRequest>,
     ) -> Result<Response<v1::ChangeResponse>, Status> {
         let budget = SizeBudget::of(&request)?;
-        let (_, extensions, mut request) = request.into_parts();
+        let (metadata, extensions, mut request) = request.into_parts();
         let id = std::mem::take(&mut request.request_id);
         let object = request.resource.as_ref().and_then(reference);
         let (step, validate_only) = (Step::Create(request.clone()), request.validate_only);
-        let digest = digest("CreateResource", &request);
+        let digest = digest(&metadata, "CreateResource", &request);
         let work = async |author| {
             self.change_object(&step, change_options(author, (&id, digest), validate_only)?).await
         };
@@ -220,11 +221,11 @@ impl GatewayConfig for ConfigService {
         request: Request<v1::UpdateResourceRequest>,
     ) -> Result<Response<v1::ChangeResponse>, Status> {
         let budget = SizeBudget::of(&request)?;
-        let (_, extensions, mut request) = request.into_parts();
+        let (metadata, extensions, mut request) = request.into_parts();
         let id = std::mem::take(&mut request.request_id);
         let object = request.resource.as_ref().and_then(reference);
         let (step, validate_only) = (Step::Update(request.clone()), request.validate_only);
-        let digest = digest("UpdateResource", &request);
+        let digest = digest(&metadata, "UpdateResource", &request);
         let work = async |author| {
             self.change_object(&step, change_options(author, (&id, digest), validate_only)?).await
         };
@@ -238,10 +239,10 @@ impl GatewayConfig for ConfigService {
         request: Request<v1::DeleteResourceRequest>,
     ) -> Result<Response<v1::ChangeResponse>, Status> {
         let budget = SizeBudget::of(&request)?;
-        let (_, extensions, mut request) = request.into_parts();
+        let (metadata, extensions, mut request) = request.into_parts();
         let id = std::mem::take(&mut request.request_id);
         let (step, validate_only) = (Step::Delete(request.clone()), request.validate_only);
-        let digest = digest("DeleteResource", &request);
+        let digest = digest(&metadata, "DeleteResource", &request);
         let work = async |author| {
             self.change_object(&step, change_options(author, (&id, digest), validate_only)?).await
         };
@@ -255,14 +256,15 @@ impl GatewayConfig for ConfigService {
         request: Request<v1::BatchChangeRequest>,
     ) -> Result<Response<v1::ChangeResponse>, Status> {
         let budget = SizeBudget::of(&request)?;
-        let (_, extensions, mut request) = request.into_parts();
+        let (metadata, extensions, mut request) = request.into_parts();
         let id = std::mem::take(&mut request.request_id);
         let expected = std::mem::take(&mut request.expected_revision);
-        let digest = digest("BatchChange", &request);
+        let digest = digest(&metadata, "BatchChange", &request);
         let work = async |author| {
             let author = caller::acting_as(author, &request.owner, request.force)?;
             let options = change_options(author, (&id, digest), request.validate_only)?;
-            self.change_objects(&draft::steps(&request)?, expected, options).await
+            let confirm = confirm_timeout(request.confirm_timeout.as_ref())?;
+            self.change_objects(&draft::steps(&request)?, expected, confirm, options).await
         };
         let asked = (id.as_str(), &request);
         let outcome = self.access.perform(&extensions, path::BATCH, asked, work).await?;
@@ -294,10 +296,10 @@ impl GatewayConfig for ConfigService {
         request: Request<v1::RollbackRequest>,
     ) -> Result<Response<v1::ChangeResponse>, Status> {
         let budget = SizeBudget::of(&request)?;
-        let (_, extensions, mut request) = request.into_parts();
+        let (metadata, extensions, mut request) = request.into_parts();
         let id = std::mem::take(&mut request.request_id);
         let without = v1::RollbackRequest { expected_revision: 0, ..request.clone() };
-        let digest = digest("Rollback", &without);
+        let digest = digest(&metadata, "Rollback", &without);
         let work = async |author| {
             let author = caller::acting_as(author, &request.owner, request.force)?;
             let options = change_options(author, (&id, digest), request.validate_only)?;

@@ -65,6 +65,25 @@ impl SizeBudget {
         Listed::new(listed, differences, start)
     }
 
+    /// Builds the response to a restore, with the `differences` that fit.
+    pub(in crate::api) fn restore_response(
+        mut self,
+        revision: Revision,
+        differences: &[Difference],
+        notes: Vec<String>,
+    ) -> v1::RestoreResponse {
+        let mut notes = self.notes(notes);
+        let listed = self.list(differences, None);
+        notes.extend(listed.note());
+        v1::RestoreResponse {
+            revision: revision.0,
+            differences: u32::try_from(differences.len()).unwrap_or(u32::MAX),
+            notes,
+            changes: listed.differences,
+            omitted: listed.omitted,
+        }
+    }
+
     /// Returns the leading `notes` that fit into a quarter of the budget, plus a final note that counts the rest.
     pub(super) fn notes(&mut self, mut notes: Vec<String>) -> Vec<String> {
         let mut share = Self(self.0 / 4);

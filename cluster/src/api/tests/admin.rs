@@ -145,7 +145,8 @@ async fn a_snapshot_restores_the_site_and_a_damaged_one_is_refused() {
     let mut checked = pieces.clone();
     checked[0].validate_only = true;
     let planned = cluster.restore(tokio_stream::iter(checked)).await.unwrap().into_inner();
-    assert_eq!(planned.differences, 4001);
+    assert_eq!((planned.differences, planned.changes.len()), (4001, 4001));
+    assert!(planned.changes.iter().any(|change| change.text.starts_with("- bridges/web")));
     let mut damaged = pieces.clone();
     let mut bytes = damaged[0].data.to_vec();
     bytes[100] ^= 1;

@@ -6,7 +6,7 @@ use bridge_model::preflight::lint::{self, Line};
 use bridge_model::replicated::{Author, Edit, Object, Presence};
 use bridge_model::topology::{Kind, ObjectRef, Topology};
 use bridge_model::types::Name;
-use cluster::api::{ConfigService, digest, not_found};
+use cluster::api::{ConfigService, digest, fingerprint, not_found};
 use prost::Message as _;
 use proto::failure::Failure;
 use proto::v1::gateway_state_server::GatewayState;
@@ -50,6 +50,7 @@ impl StateService {
         &self,
         author: Author,
         request: &v1::AddMacRequest,
+        fingerprint: Option<u64>,
     ) -> Result<v1::AddMacResponse, Failure> {
         let wire = request.mac.as_ref().ok_or_else(|| field::bad("mac", &"it is missing"))?;
         let entry = resource::static_mac("mac", wire)?;
@@ -66,7 +67,8 @@ impl StateService {
         let unused = unused.filter(|_| !entry.seed.is_empty());
         let notes = unused.iter().map(|hint| Line::from(hint).to_string()).collect();
         let edits = vec![Edit::Put(topology.annotate(Object::StaticMac(entry)), Presence::Any)];
-        let request_key = (request.request_id.as_str(), digest(&wire.encode_to_vec()));
+        let digest = fingerprint.unwrap_or_else(|| digest(&wire.encode_to_vec()));
+        let request_key = (request.request_id.as_str(), digest);
         let made = self.config.edit(author, edits, request_key, request.validate_only).await?;
         Ok(v1::AddMacResponse { mac, revision: made.0, previous, notes })
     }
@@ -75,10 +77,12 @@ impl StateService {
         &self,
         author: Author,
         request: v1::DeleteMacRequest,
+        fingerprint: Option<u64>,
     ) -> Result<v1::DeleteMacResponse, Failure> {
         let id = request.request_id.clone();
         let unnamed = v1::DeleteMacRequest { request_id: String::new(), ..request.clone() };
-        let request_key = (id.as_str(), digest(&unnamed.encode_to_vec()));
+        let digest = fingerprint.unwrap_or_else(|| digest(&unnamed.encode_to_vec()));
+        let request_key = (id.as_str(), digest);
         let allow_missing = request.allow_missing;
         let named = format!("{} in bridges/{}", request.mac, request.bridge);
         let (targets, forgotten) = self
@@ -194,9 +198,9 @@ impl GatewayState for StateService {
         &self,
         request: Request<v1::AddMacRequest>,
     ) -> Result<Response<v1::AddMacResponse>, Status> {
-        let (_, extensions, request) = request.into_parts();
+        let (metadata, extensions, request) = request.into_parts();
         let request_key = (request.request_id.as_str(), &request);
-        let work = |author| self.add(author, &request);
+        let work = |author| self.add(author, &request, fingerprint(&metadata));
         self.config.perform(&extensions, path::ADD, request_key, work).await.map(Response::new)
     }
 
@@ -204,9 +208,9 @@ impl GatewayState for StateService {
         &self,
         request: Request<v1::DeleteMacRequest>,
     ) -> Result<Response<v1::DeleteMacResponse>, Status> {
-        let (_, extensions, request) = request.into_parts();
+        let (metadata, extensions, request) = request.into_parts();
         let request_key = (request.request_id.as_str(), &request);
-        let work = |author| self.delete(author, request.clone());
+        let work = |author| self.delete(author, request.clone(), fingerprint(&metadata));
         self.config.perform(&extensions, path::DELETE, request_key, work).await.map(Response::new)
     }
 
