@@ -10,6 +10,7 @@ mod create;
 mod events;
 mod fabric;
 mod fdb;
+pub(crate) mod habits;
 mod host;
 mod hosts;
 mod interface;
@@ -35,7 +36,7 @@ use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 pub(crate) use self::bundle::SupportBundle;
 pub(crate) use self::capture::Capture;
 pub(crate) use self::changes::{
-    Apply, Confirm, Delete, Diff, History, Ownership, RequestId, Rollback,
+    Apply, ChangeOptions, Confirm, Delete, Diff, Export, History, Ownership, RequestId, Rollback,
 };
 pub(crate) use self::clear::Clear;
 pub(crate) use self::cluster::{
@@ -52,7 +53,7 @@ pub(crate) use self::interface::{
     Interface, InterfaceAdd, InterfaceReload, InterfaceRemove, Setting,
 };
 pub(crate) use self::links::{Lags, Lldp};
-pub(crate) use self::objects::{Condition, Describe, Get, Listed, Target, Wait};
+pub(crate) use self::objects::{Condition, Describe, Get, Listed, Subject, Target, Wait, subject};
 pub(crate) use self::offline::{Check, Explain, Page};
 pub(crate) use self::ping::Ping;
 pub(crate) use self::redundancy::{Drain, Drill, Failover, Undrain};
@@ -88,6 +89,9 @@ pub(crate) struct Global {
     /// Format of the result on stdout
     #[arg(short, long, global = true, value_enum, default_value_t, value_name = "FORMAT")]
     pub(crate) output: Format,
+    /// Print tables without their headings
+    #[arg(long, global = true)]
+    pub(crate) no_headers: bool,
     #[command(flatten)]
     pub(crate) access: Access,
     /// How long to wait for an answer, for example 500ms, 10s or 2m
@@ -133,6 +137,11 @@ pub(crate) enum Command {
     Get(Get),
     /// Show one object with everything that refers to it
     Describe(Describe),
+    /// Take a switch's command, such as `show vlan` or `show mac address-table`, to the right table
+    Show {
+        /// The rest of the command; the usual abbreviations work
+        words: Vec<String>,
+    },
     /// Show and change the MAC tables
     #[command(subcommand)]
     Fdb(Fdb),
@@ -188,7 +197,7 @@ pub(crate) enum Command {
     /// Show what `apply` would change; exit code 10 if anything
     Diff(Diff),
     /// Print the site as a document that `apply` accepts
-    Export,
+    Export(Export),
     /// Remove objects in one atomic change
     Delete(Delete),
     /// Show who changed what and when, newest first

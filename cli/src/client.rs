@@ -11,6 +11,7 @@ use hyper_util::rt::TokioIo;
 use proto::failure::Failure as ApiFailure;
 use proto::limits::HOST_HEADER;
 use proto::v1::gateway_capture_client::GatewayCaptureClient;
+use proto::v1::gateway_changes_client::GatewayChangesClient;
 use proto::v1::gateway_cluster_client::GatewayClusterClient;
 use proto::v1::gateway_config_client::GatewayConfigClient;
 use proto::v1::gateway_counters_client::GatewayCountersClient;
@@ -172,6 +173,10 @@ impl Client {
         GatewayConfigClient::new(self.channel.clone())
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX)
+    }
+
+    pub(crate) fn changes(&self) -> GatewayChangesClient<Connection> {
+        GatewayChangesClient::new(self.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
     pub(crate) fn state(&self) -> GatewayStateClient<Connection> {

@@ -56,6 +56,24 @@ pub(crate) fn parse(text: &str) -> Result<Kind, String> {
     found.ok_or_else(|| format!("no such kind of object; {}", hint(text)))
 }
 
+/// Parses kinds that are separated by commas. `all` stands for every kind.
+pub(crate) fn parse_list(text: &str) -> Result<Vec<Kind>, String> {
+    let mut kinds = Vec::new();
+    for word in text.split(',') {
+        let named = if word.eq_ignore_ascii_case("all") {
+            Kind::ALL.to_vec()
+        } else {
+            vec![parse(word).map_err(|why| format!("{word}: {why}"))?]
+        };
+        for kind in named {
+            if !kinds.contains(&kind) {
+                kinds.push(kind);
+            }
+        }
+    }
+    Ok(kinds)
+}
+
 /// Returns a suggestion for `text`, which is not a valid kind.
 fn hint(text: &str) -> String {
     let example = "name an object with its kind, as in accessPorts/p1 or trunks/p1";

@@ -28,7 +28,11 @@ use crate::failure::Failure;
 use crate::output::{Colour, Output, Tone};
 
 fn main() -> ExitCode {
-    let arguments = match args::parse(std::env::args_os()) {
+    let (words, note) = args::habits::translate(std::env::args_os().collect());
+    if let Some(note) = note {
+        output::print_note(&note);
+    }
+    let arguments = match args::parse(words) {
         Ok(arguments) => arguments,
         Err(error) => {
             // Clap also returns help and version as errors. A failure to print them, such as a closed pipe, is ignored.
@@ -48,6 +52,9 @@ fn main() -> ExitCode {
 }
 
 fn run(arguments: Arguments) -> Result<Exit, Failure> {
+    if arguments.global.no_headers {
+        output::hide_headings();
+    }
     let stdout = io::stdout();
     let colour = colour(arguments.global.color, stdout.is_terminal());
     output::detect_width(arguments.global.output, stdout.is_terminal());

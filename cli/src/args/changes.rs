@@ -12,7 +12,7 @@ use super::timeout;
 use crate::kind::{self, Kind, resource_name};
 
 /// The `--request-id` option, which makes a change idempotent.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(crate) struct RequestId {
     /// Repeating a request with the same id makes the change only once [default: a new id each time]
     #[arg(long, value_name = "ID")]
@@ -20,7 +20,7 @@ pub(crate) struct RequestId {
 }
 
 /// The options that say whose objects a change may touch.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(crate) struct Ownership {
     /// Act as this owner: new objects are its own, and only those are pruned or rolled back [default: the credential's]
     #[arg(long, value_name = "NAME")]
@@ -30,30 +30,37 @@ pub(crate) struct Ownership {
     pub(crate) force: bool,
 }
 
+/// The options that every change of objects takes.
+#[derive(Debug, Args)]
+pub(crate) struct ChangeOptions {
+    /// Show the plan, with the notes of the hosts concerned; change nothing
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Commit-confirmed: roll the change back after this time, for example 5m, unless `sluice confirm` is run
+    #[arg(long, value_parser = timeout, value_name = "TIME")]
+    pub(crate) confirm: Option<Duration>,
+    #[command(flatten)]
+    pub(crate) request: RequestId,
+    #[command(flatten)]
+    pub(crate) ownership: Ownership,
+}
+
 /// Arguments of `apply`.
 #[derive(Debug, Args)]
 pub(crate) struct Apply {
-    /// The site document; `-` is stdin
-    #[arg(short, long, value_name = "FILE")]
-    pub(crate) file: PathBuf,
+    /// The site document; `-` is stdin; several count as one
+    #[arg(short, long, value_name = "FILE", required = true)]
+    pub(crate) file: Vec<PathBuf>,
     /// Remove your objects that the document does not name
     #[arg(long)]
     pub(crate) prune: bool,
     #[command(flatten)]
     pub(crate) consent: Consent,
-    /// Show the plan; change nothing
-    #[arg(long)]
-    pub(crate) dry_run: bool,
     /// Refuse if the site is not at this revision
     #[arg(long, value_name = "REVISION")]
     pub(crate) expected_revision: Option<u64>,
     #[command(flatten)]
-    pub(crate) request: RequestId,
-    #[command(flatten)]
-    pub(crate) ownership: Ownership,
-    /// Commit-confirmed: roll the change back after this time, for example 5m, unless `sluice confirm` is run
-    #[arg(long, value_parser = timeout, value_name = "TIME", conflicts_with = "dry_run")]
-    pub(crate) confirm: Option<Duration>,
+    pub(crate) change: ChangeOptions,
 }
 
 /// Options that override the safety checks and prompts of `apply`.
@@ -80,9 +87,9 @@ pub(crate) struct Delete {
     /// Resource names such as `vlanLinks/gw/100`, or a kind and names within it: `bridge web db`
     #[arg(value_name = "KIND/NAME", required_unless_present = "file")]
     pub(crate) objects: Vec<String>,
-    /// Remove the objects of a site document; `-` is stdin
+    /// Remove the objects of a site document; `-` is stdin; may be repeated
     #[arg(short, long, value_name = "FILE", conflicts_with_all = ["objects", "selector"])]
-    pub(crate) file: Option<PathBuf>,
+    pub(crate) file: Vec<PathBuf>,
     /// Remove the objects with these labels, of the kinds that are named or of `all`
     #[arg(short = 'l', long, value_name = "SELECTOR")]
     pub(crate) selector: Option<Selector>,
@@ -92,28 +99,15 @@ pub(crate) struct Delete {
     /// Succeed if an object does not exist
     #[arg(long, alias = "ignore-not-found")]
     pub(crate) allow_missing: bool,
-    /// Show the plan; change nothing
-    #[arg(long)]
-    pub(crate) dry_run: bool,
     #[command(flatten)]
-    pub(crate) request: RequestId,
-    #[command(flatten)]
-    pub(crate) ownership: Ownership,
+    pub(crate) change: ChangeOptions,
 }
 
 impl Delete {
     /// The kinds that a selector applies to.
     pub(crate) fn kinds(&self) -> Result<Vec<Kind>, String> {
-        let mut kinds = Vec::new();
-        for word in self.objects.iter().flat_map(|text| text.split(',')) {
-            if word.eq_ignore_ascii_case("all") {
-                kinds.extend_from_slice(Kind::ALL);
-            } else {
-                let wrong = |why| format!("with --selector, name only kinds; {word}: {why}");
-                kinds.push(kind::parse(word).map_err(wrong)?);
-            }
-        }
-        Ok(kinds)
+        let wrong = |why| format!("with --selector, name only kinds; {why}");
+        kind::parse_list(&self.objects.join(",")).map_err(wrong)
     }
 
     /// The VLAN lists that follow the word `vlans`, such as `100-199`; `None` if the arguments name other objects.
@@ -144,12 +138,22 @@ impl Delete {
 /// Arguments of `history`.
 #[derive(Debug, Args)]
 pub(crate) struct History {
-    /// Only changes of this object, for example `vlanLinks/gw/100`
-    #[arg(value_name = "KIND/NAME")]
+    /// Show one revision in full; or only changes of an object, for example `vlanLinks/gw/100`
+    #[arg(value_name = "REVISION|KIND/NAME")]
     pub(crate) object: Option<String>,
+    /// Name within the kind
+    pub(crate) name: Option<String>,
     /// Show at most this many changes
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u8).range(1..))]
     pub(crate) limit: u8,
+}
+
+/// Arguments of `export`.
+#[derive(Debug, Args)]
+pub(crate) struct Export {
+    /// The site as it was at this revision of `sluice history`
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
+    pub(crate) revision: Option<u64>,
 }
 
 /// Arguments of `rollback`.
@@ -176,9 +180,9 @@ pub(crate) struct Confirm {
 /// Arguments of `diff`.
 #[derive(Debug, Args)]
 pub(crate) struct Diff {
-    /// The site document; `-` is stdin
-    #[arg(short, long, value_name = "FILE")]
-    pub(crate) file: PathBuf,
+    /// The site document; `-` is stdin; several count as one
+    #[arg(short, long, value_name = "FILE", required = true)]
+    pub(crate) file: Vec<PathBuf>,
     /// Count objects that the document does not name as removed
     #[arg(long)]
     pub(crate) prune: bool,

@@ -73,12 +73,15 @@ pub(crate) enum Cluster {
     Restore {
         /// The file
         file: PathBuf,
-        /// Check only; change nothing
+        /// Show the plan; change nothing
         #[arg(long)]
         dry_run: bool,
         /// Also change and remove objects that have an owner
         #[arg(long)]
         force: bool,
+        /// Do not ask on a terminal
+        #[arg(short, long)]
+        yes: bool,
     },
     /// Compare the replicated state of all members; exit code 12 if they differ
     Hash,

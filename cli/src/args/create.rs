@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::objects::{Listed, Target, listed, target};
-use super::{Ownership, RequestId};
+use super::ChangeOptions;
+use super::objects::{Subject, subject};
 
 /// Arguments of `create`.
 #[derive(Debug, Args)]
@@ -18,36 +18,28 @@ use super::{Ownership, RequestId};
     bridge= says otherwise. With several gateway bridges, write gw/100-199.")]
 pub(crate) struct Create {
     /// The object, such as `bridges/web`, or its kind with the name as the next argument; or `vlans` and a VLAN list
-    #[arg(value_name = "KIND/NAME", value_parser = listed, required_unless_present = "file")]
-    pub(crate) object: Option<Listed>,
+    #[arg(value_name = "KIND/NAME", value_parser = subject, required_unless_present = "file")]
+    pub(crate) object: Option<Subject>,
     /// Keys and values as in the site file
     #[arg(value_name = "KEY=VALUE")]
     pub(crate) assignments: Vec<String>,
-    /// Create all objects of a site document; `-` is stdin
+    /// Create all objects of a site document; `-` is stdin; may be repeated
     #[arg(short, long, value_name = "FILE", conflicts_with_all = ["object", "assignments"])]
-    pub(crate) file: Option<PathBuf>,
-    /// Show the plan; change nothing
-    #[arg(long)]
-    pub(crate) dry_run: bool,
+    pub(crate) file: Vec<PathBuf>,
     #[command(flatten)]
-    pub(crate) request: RequestId,
-    #[command(flatten)]
-    pub(crate) ownership: Ownership,
+    pub(crate) change: ChangeOptions,
 }
 
 /// Arguments of `edit`.
 #[derive(Debug, Args)]
 #[command(after_help = "The editor is $EDITOR, $VISUAL or vi. If the change is refused, \
-    the edited file is kept.")]
+    or with --dry-run, the edited file is kept.")]
 pub(crate) struct Edit {
-    /// The object, such as `trunks/trunk0`, or its kind with the name as the next argument
-    #[arg(value_name = "KIND/NAME", value_parser = target)]
-    pub(crate) object: Target,
+    /// The object: `trunks/trunk0`, `trunk trunk0`, `trunk0` or `vlan 10`
+    #[arg(value_name = "KIND/NAME", value_parser = subject)]
+    pub(crate) object: Subject,
     /// Name within the kind
     pub(crate) name: Option<String>,
-    /// Show the plan and keep the edited file; change nothing
-    #[arg(long)]
-    pub(crate) dry_run: bool,
     #[command(flatten)]
-    pub(crate) ownership: Ownership,
+    pub(crate) change: ChangeOptions,
 }

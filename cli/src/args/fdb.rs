@@ -27,6 +27,9 @@ pub(crate) enum Fdb {
 /// Filters of `fdb show`.
 #[derive(Debug, Args)]
 pub(crate) struct FdbShow {
+    /// Only this MAC address; the same as --mac
+    #[arg(value_name = "MAC", conflicts_with = "mac")]
+    pub(crate) address: Option<MacAddr>,
     /// Only this bridge
     #[arg(long)]
     pub(crate) bridge: Option<String>,
@@ -117,7 +120,8 @@ pub(crate) struct FdbDel {
 
 /// Arguments of `fdb flush`.
 #[derive(Debug, Args)]
-#[command(group = ArgGroup::new("scope").required(true).args(["bridge", "port", "gateway_bridge", "all"]))]
+#[command(group = ArgGroup::new("scope").args(["bridge", "port", "gateway_bridge", "all"]))]
+#[command(group = ArgGroup::new("filter").required(true).multiple(true).args(["bridge", "port", "gateway_bridge", "all", "vid"]))]
 pub(crate) struct FdbFlush {
     /// Everything learned in this bridge
     #[arg(long)]
@@ -131,7 +135,7 @@ pub(crate) struct FdbFlush {
     /// Everything
     #[arg(long)]
     pub(crate) all: bool,
-    /// With --gateway-bridge: only this VID
+    /// Only this VID; needs --gateway-bridge if the site has several
     #[arg(long, visible_alias = "vlan", value_parser = vid, conflicts_with_all = ["bridge", "port", "all"])]
     pub(crate) vid: Option<VlanId>,
 }

@@ -9,7 +9,7 @@ use crate::kind::{self, Kind};
 /// Arguments of `get`.
 #[derive(Debug, Args)]
 pub(crate) struct Get {
-    /// bridges, trunks, vlans, interfaces, ... in singular or plural, or KIND/NAME
+    /// bridges, trunks, vlans, interfaces, ... in singular or plural; KIND/NAME; KIND,KIND; or `all`
     #[arg(value_parser = listed)]
     pub(crate) kind: Listed,
     /// Name within the kind, for example `web`, or `gw/100` for a VLAN link; of vlans a list such as 10,20-30
@@ -34,9 +34,9 @@ pub(crate) struct Get {
 /// Arguments of `describe`.
 #[derive(Debug, Args)]
 pub(crate) struct Describe {
-    /// bridges, trunks, vlanLinks, ... in singular or plural, or KIND/NAME
-    #[arg(value_parser = target)]
-    pub(crate) kind: Target,
+    /// bridges, trunks, vlans, ... in singular or plural; KIND/NAME; or only the name of an object
+    #[arg(value_parser = subject)]
+    pub(crate) kind: Subject,
     /// Name within the kind, for example `web`, or `gw/100` for a VLAN link
     pub(crate) name: Option<String>,
 }
@@ -58,6 +58,17 @@ pub(crate) enum Listed {
     Interfaces(Option<String>),
     /// VLAN links together with their bridges, with the list that followed the `/`.
     Vlans(Option<String>),
+    /// All objects of several kinds.
+    Kinds(Vec<Kind>),
+}
+
+/// The first argument of a command that also takes an object by its name alone.
+#[derive(Clone, Debug)]
+pub(crate) struct Subject {
+    /// The argument as it was typed.
+    pub(crate) word: String,
+    /// Its meaning as a kind, or the reason why it is none.
+    pub(crate) listed: Result<Listed, String>,
 }
 
 /// Arguments of `wait`.
@@ -97,5 +108,18 @@ pub(super) fn listed(text: &str) -> Result<Listed, String> {
     if kind::is_vlan(kind) {
         return Ok(Listed::Vlans(name.map(str::to_owned)));
     }
+    if name.is_none() && (kind.contains(',') || kind.eq_ignore_ascii_case("all")) {
+        // Beside other kinds, a VLAN is listed as its link.
+        let words = kind.split(',').map(|it| if kind::is_vlan(it) { "vlanLinks" } else { it });
+        return kind::parse_list(&words.collect::<Vec<_>>().join(",")).map(Listed::Kinds);
+    }
     target(text).map(Listed::Objects)
+}
+
+/// Parses a [`Subject`]. Fails only if `text` can be neither a kind nor a name.
+pub(crate) fn subject(text: &str) -> Result<Subject, String> {
+    match listed(text) {
+        Err(why) if text.parse::<Name>().is_err() => Err(why),
+        listed => Ok(Subject { word: text.to_owned(), listed }),
+    }
 }

@@ -11,13 +11,17 @@ use bridge_model::site::{self, SiteErrors};
 use bridge_model::text::Escaped;
 use bridge_model::topology::Topology;
 use proto::v1::difference::Kind;
-use proto::v1::{ApplyRequest, ApplyResponse, Difference, ErrorReason, ExportRequest};
+use proto::v1::{
+    ApplyRequest, ApplyResponse, Difference, ErrorReason, ExportRequest, ExportRevisionRequest,
+};
+use tonic::Request;
 
+use super::change::Change;
 use super::check::format_errors;
 use super::confirm::{confirm, is_interactive};
 use super::history::deadline_text;
 use super::{Document, request};
-use crate::args::{Apply, Diff};
+use crate::args::{Apply, Diff, Export};
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
@@ -29,7 +33,12 @@ pub(super) async fn apply<W: Write>(
     given: &Apply,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
-    let document = Document::read_site(&given.file)?;
+    let document = Document::read_sites(&given.file)?;
+    let command = ["apply", if given.prune { "--prune" } else { "" }, document.text.as_str()];
+    let change = Change::new(client, &given.change, &command).await?;
+    if let Some(exit) = change.report_if_repeated(out).await? {
+        return Ok(exit);
+    }
     let request = ApplyRequest {
         document: document.text.clone(),
         source_name: document.name.clone(),
@@ -39,12 +48,12 @@ pub(super) async fn apply<W: Write>(
         request_id: String::new(),
         confirm_timeout: None,
         allow_empty: given.consent.allow_empty,
-        owner: request::owner(client, &given.ownership).await?,
-        force: given.ownership.force,
+        owner: change.owner.clone(),
+        force: change.force,
     };
-    let plan = call(client, &document, "apply", request.clone()).await?;
+    let plan = call(client, &document, "apply", request::with_long_answer(request.clone())).await?;
     let omissions = if given.prune { None } else { omissions::find(&plan, &document.text) };
-    if given.dry_run {
+    if change.dry_run {
         let text =
             format!("{}nothing was changed (--dry-run)\n", plan_text(&plan, &document, out.colour));
         out.report(&Report { value: &plan, names: objects(&plan), text })?;
@@ -65,19 +74,16 @@ pub(super) async fn apply<W: Write>(
     if given.prune && !given.consent.yes {
         prune::confirm_large_removal(&plan, &document)?;
     }
-    let id = request::id(&given.request, given.dry_run)?;
+    let id = change.identity.id.clone();
     // Pin the revision, so that the change fails if the displayed plan is out of date.
     let request = ApplyRequest {
         validate_only: false,
         expected_revision: given.expected_revision.unwrap_or(plan.revision),
         request_id: id.clone(),
-        confirm_timeout: given.confirm.map(|limit| pbjson_types::Duration {
-            seconds: i64::try_from(limit.as_secs()).unwrap_or(i64::MAX),
-            nanos: i32::try_from(limit.subsec_nanos()).unwrap_or(0),
-        }),
+        confirm_timeout: change.confirm_timeout,
         ..request
     };
-    let applied = call(client, &document, "apply", request)
+    let applied = call(client, &document, "apply", change.identity.request(request))
         .await
         .map_err(|failure| failure.with_request(id))?;
     let text = applied_text(&applied, plan.revision);
@@ -95,7 +101,7 @@ pub(super) async fn diff<W: Write>(
     given: &Diff,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
-    let document = Document::read_site(&given.file)?;
+    let document = Document::read_sites(&given.file)?;
     let request = ApplyRequest {
         document: document.text.clone(),
         source_name: document.name.clone(),
@@ -109,7 +115,7 @@ pub(super) async fn diff<W: Write>(
         owner: request::owner(client, &given.ownership).await?,
         force: given.ownership.force,
     };
-    let plan = call(client, &document, "compare", request).await?;
+    let plan = call(client, &document, "compare", request::with_long_answer(request)).await?;
     let text = plan_text(&plan, &document, out.colour);
     out.report(&Report { value: &plan, names: objects(&plan), text })?;
     if !given.prune
@@ -133,10 +139,16 @@ pub(super) async fn diff<W: Write>(
 /// Prints the site as `apply` accepts it.
 pub(super) async fn export<W: Write>(
     client: &Client,
+    given: &Export,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
-    let mut config = client.config();
-    let site = client.call("export the site", config.export(ExportRequest {})).await?;
+    let (task, mut config, mut changes) = ("export the site", client.config(), client.changes());
+    let site = match given.revision {
+        None => client.call(task, config.export(ExportRequest {})).await?,
+        Some(revision) => {
+            client.call(task, changes.export_revision(ExportRevisionRequest { revision })).await?
+        }
+    };
     match out.format {
         // The export is already YAML. `apply` accepts the JSON form too.
         Format::Table | Format::Wide | Format::Yaml => out.raw(&site.document)?,
@@ -171,11 +183,10 @@ async fn call(
     client: &Client,
     document: &Document,
     verb: &str,
-    request: ApplyRequest,
+    request: Request<ApplyRequest>,
 ) -> Result<ApplyResponse, Failure> {
-    let prune = request.prune;
+    let prune = request.get_ref().prune;
     let mut config = client.config();
-    let request = request::with_long_answer(request);
     let answer = client.call(&format!("{verb} {}", document.name), config.apply(request)).await;
     match answer {
         Err(failure)

@@ -8,6 +8,7 @@ use bridge_model::replicated::Object;
 use bridge_model::site::{self, SiteErrors};
 use bridge_model::text::{Quoted, Shortened, escape_json};
 use bridge_model::topology::Kind;
+use bridge_model::types::VlanId;
 use serde_json::{Map, Value, json};
 
 use crate::failure::Failure;
@@ -64,6 +65,11 @@ impl Assignment {
         matches!(self.key(), "description" | "labels" | "owner")
     }
 
+    /// Whether the key of a VLAN belongs to its link rather than to its bridge.
+    pub(super) fn is_of_link(&self) -> bool {
+        matches!(self.key(), "bridge" | "join" | "innerVid" | "rateLimit")
+    }
+
     /// Returns the API field mask paths for the key.
     pub(super) fn mask_paths(&self, kind: Kind) -> Vec<String> {
         let key = match self.path.as_slice() {
@@ -91,6 +97,27 @@ impl Assignment {
             value => mapping(parent).insert(last.clone(), value.clone().unwrap_or_default()),
         };
     }
+}
+
+/// Parses the assignments for one VID of a range, replacing `{vid}` with that VID and `{vid+N}` with the VID plus N.
+pub(super) fn for_vid(texts: &[String], vid: VlanId) -> Result<Vec<Assignment>, Failure> {
+    let filled = |text: &String| {
+        let mut parts = text.split("{vid");
+        let mut filled = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            let read = part.split_once('}').and_then(|(sum, rest)| match sum {
+                "" => Some((0, rest)),
+                sum => Some((sum.strip_prefix('+')?.parse::<u32>().ok()?, rest)),
+            });
+            let (offset, rest) = read.ok_or_else(|| {
+                Failure::Usage(format!("{}: expected {{vid}} or {{vid+NUMBER}}", Quoted(text)))
+            })?;
+            filled.push_str(&(u64::from(vid.get()) + u64::from(offset)).to_string());
+            filled.push_str(rest);
+        }
+        Assignment::parse(&filled)
+    };
+    texts.iter().map(filled).collect()
 }
 
 /// Splits off the object name, given either as `KIND/NAME` or as the first of `arguments`.

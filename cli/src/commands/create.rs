@@ -6,15 +6,15 @@ use std::io::Write;
 use bridge_model::replicated::Object;
 use bridge_model::text::{Escaped, Quoted};
 use bridge_model::topology::{Kind, ObjectRef, Topology};
-use bridge_model::types::VlanId;
-use proto::v1::ErrorReason;
+use proto::v1::batch_change_request::step::Step;
+use proto::v1::{CreateResourceRequest, ErrorReason};
 use serde_json::json;
 
-use super::assignment::{self, Assignment};
-use super::batch::{self, Batch};
+use super::assignment::{self, Assignment, for_vid};
+use super::change::Change;
 use super::vlan_range::VlanRange;
 use super::{Document, get};
-use crate::args::{Create, Listed, Target};
+use crate::args::{Create, Listed, Subject, Target};
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
@@ -27,38 +27,59 @@ pub(super) async fn run<W: Write>(
     given: &Create,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
-    let objects = match (&given.file, &given.object) {
-        (Some(path), _) => Document::read_site(path)?.objects()?,
-        (None, Some(Listed::Objects(Target { kind, name }))) => {
-            let (name, texts) = assignment::split_name(name.as_deref(), &given.assignments);
-            of_kind(*kind, name, texts)?
-        }
-        (None, Some(Listed::Vlans(list))) => {
-            let (list, texts) = assignment::split_name(list.as_deref(), &given.assignments);
-            let usage = || Failure::Usage("expected: sluice create vlans 100-199".to_owned());
-            let list = list.ok_or_else(usage)?;
-            let site = get::whole_site(client).await?.topology;
-            vlans(&site, &VlanRange::in_site(list, &site)?, texts)?
-        }
-        (None, Some(Listed::Interfaces(_)) | None) => {
-            let why = "an interface is no object of the site: use `sluice interface add`";
-            return Err(Failure::Usage(why.to_owned()));
-        }
+    let document = Document::read_sites_if_any(&given.file)?;
+    let mut command = vec!["create"];
+    command.extend(document.iter().map(|document| document.text.as_str()));
+    command.extend(given.object.iter().map(|subject| subject.word.as_str()));
+    command.extend(given.assignments.iter().map(String::as_str));
+    let change = Change::new(client, &given.change, &command).await?;
+    if let Some(exit) = change.report_if_repeated(out).await? {
+        return Ok(exit);
+    }
+    let objects = match (&document, &given.object) {
+        (Some(document), _) => document.objects()?,
+        (None, Some(subject)) => of_arguments(client, subject, &given.assignments).await?,
+        (None, None) => Vec::new(),
     };
-    let batch = Batch {
-        task: "create",
-        steps: objects.iter().map(batch::create).collect(),
-        notes: Vec::new(),
-        request: &given.request,
-        ownership: &given.ownership,
-        dry_run: given.dry_run,
-    };
-    batch.run(client, out).await.map_err(|failure| match failure.reason() {
+    let answer = change.submit("create", objects.iter().map(step).collect()).await;
+    let answer = answer.map_err(|failure| match failure.reason() {
         Some(ErrorReason::ResourceExists) if failure.metadata("owner").is_none() => failure.advise(
             "nothing was created; `sluice set` and `sluice edit` change an existing object",
         ),
         _ => failure,
-    })
+    })?;
+    change.report(&answer, out)
+}
+
+/// The step that creates `object`.
+pub(super) fn step(object: &Object) -> Step {
+    Step::Create(CreateResourceRequest { resource: Some(object.into()), ..Default::default() })
+}
+
+/// Builds the objects that the command line describes.
+async fn of_arguments(
+    client: &Client,
+    subject: &Subject,
+    arguments: &[String],
+) -> Result<Vec<Object>, Failure> {
+    let usage = |why: &str| Failure::Usage(why.to_owned());
+    match &subject.listed {
+        Ok(Listed::Objects(Target { kind, name })) => {
+            let (name, texts) = assignment::split_name(name.as_deref(), arguments);
+            of_kind(*kind, name, texts)
+        }
+        Ok(Listed::Vlans(list)) => {
+            let (list, texts) = assignment::split_name(list.as_deref(), arguments);
+            let list = list.ok_or_else(|| usage("expected: sluice create vlans 100-199"))?;
+            let site = get::whole_site(client).await?.topology;
+            vlans(&site, &VlanRange::in_site(list, &site)?, texts)
+        }
+        Ok(Listed::Interfaces(_)) => {
+            Err(usage("an interface is no object of the site: use `sluice interface add`"))
+        }
+        Ok(Listed::Kinds(_)) => Err(usage("name one kind, or create several from a file with -f")),
+        Err(why) => Err(Failure::Usage(format!("{}: {why}", Quoted(&subject.word)))),
+    }
 }
 
 /// Builds one object of `kind`, or one VLAN link per VID if `name` is a VLAN range.
@@ -78,9 +99,8 @@ fn vlans(site: &Topology, range: &VlanRange, texts: &[String]) -> Result<Vec<Obj
     let mut bridges = BTreeMap::new();
     let mut links = Vec::new();
     for vid in range.vids.iter() {
-        let (mut of_link, mut of_bridge): (Vec<_>, Vec<_>) = for_vid(texts, vid)?
-            .into_iter()
-            .partition(|it| matches!(it.key(), "bridge" | "join" | "innerVid" | "rateLimit"));
+        let (mut of_link, mut of_bridge): (Vec<_>, Vec<_>) =
+            for_vid(texts, vid)?.into_iter().partition(Assignment::is_of_link);
         if let Some(given) = of_bridge.iter().find(|it| it.key() == "name") {
             let name = Escaped(given.text().unwrap_or("NAME"));
             return Err(Failure::Usage(format!(
@@ -107,27 +127,6 @@ fn vlans(site: &Topology, range: &VlanRange, texts: &[String]) -> Result<Vec<Obj
         }
     }
     Ok(bridges.into_values().chain(links).collect())
-}
-
-/// Parses the assignments for one VID of a range, replacing `{vid}` with that VID and `{vid+N}` with the VID plus N.
-fn for_vid(texts: &[String], vid: VlanId) -> Result<Vec<Assignment>, Failure> {
-    let filled = |text: &String| {
-        let mut parts = text.split("{vid");
-        let mut filled = parts.next().unwrap_or_default().to_owned();
-        for part in parts {
-            let read = part.split_once('}').and_then(|(sum, rest)| match sum {
-                "" => Some((0, rest)),
-                sum => Some((sum.strip_prefix('+')?.parse::<u32>().ok()?, rest)),
-            });
-            let (offset, rest) = read.ok_or_else(|| {
-                Failure::Usage(format!("{}: expected {{vid}} or {{vid+NUMBER}}", Quoted(text)))
-            })?;
-            filled.push_str(&(u64::from(vid.get()) + u64::from(offset)).to_string());
-            filled.push_str(rest);
-        }
-        Assignment::parse(&filled)
-    };
-    texts.iter().map(filled).collect()
 }
 
 /// Builds an object from its name and assignments. Without a name, the assignments must identify it.

@@ -6,8 +6,9 @@ use std::io::Write;
 use bridge_model::topology::{Failover, Kind, LinkKey, ObjectRef, Selector, Topology, VlanLink};
 use bridge_model::types::Name;
 use proto::v1::DeleteResourceRequest;
+use proto::v1::batch_change_request::step::Step;
 
-use super::batch::{self, Batch};
+use super::change::Change;
 use super::confirm::{MANY, confirm, is_interactive, listing};
 use super::vlan_range::VlanRange;
 use super::{Document, get};
@@ -37,10 +38,19 @@ pub(super) async fn run<W: Write>(
     given: &Delete,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
+    let document = Document::read_sites_if_any(&given.file)?;
+    let selector = given.selector.as_ref().map(ToString::to_string).unwrap_or_default();
+    let mut command = vec!["delete", selector.as_str()];
+    command.extend(document.iter().map(|document| document.text.as_str()));
+    command.extend(given.objects.iter().map(String::as_str));
+    let change = Change::new(client, &given.change, &command).await?;
+    if let Some(exit) = change.report_if_repeated(out).await? {
+        return Ok(exit);
+    }
     let mut deletions = Deletions::default();
     let mut default_failover = None;
-    if let Some(path) = &given.file {
-        for object in Document::read_site(path)?.objects()? {
+    if let Some(document) = &document {
+        for object in document.objects()? {
             deletions.add(&object.reference());
         }
         // Default fail-over timers are not stored in the site, so they may be missing.
@@ -59,24 +69,17 @@ pub(super) async fn run<W: Write>(
         notes.push(format!("no object matches {selector}"));
     }
     let is_many = objects.len() >= MANY && objects.len() > given.objects.len();
-    if is_many && !given.yes && !given.dry_run && is_interactive() {
+    if is_many && !given.yes && !change.dry_run && is_interactive() {
         let names = listing(objects.keys().map(String::as_str));
         confirm(&format!("This removes {} objects:\n{names}Remove them?", objects.len()))?;
     }
     let step = |(name, etag): (String, String)| {
         let allow_missing = given.allow_missing || Some(&name) == default_failover.as_ref();
-        batch::delete(DeleteResourceRequest { name, etag, allow_missing, ..Default::default() })
+        Step::Delete(DeleteResourceRequest { name, etag, allow_missing, ..Default::default() })
     };
-    let steps = objects.into_iter().map(step).collect();
-    let batch = Batch {
-        task: "delete",
-        steps,
-        notes,
-        request: &given.request,
-        ownership: &given.ownership,
-        dry_run: given.dry_run,
-    };
-    batch.run(client, out).await
+    let mut answer = change.submit("delete", objects.into_iter().map(step).collect()).await?;
+    answer.notes.splice(..0, notes);
+    change.report(&answer, out)
 }
 
 /// Adds one object, or the VLAN links of a range.

@@ -10,7 +10,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::findings::condition_text;
-use super::{get, port_host, ready};
+use super::{get, port_host, ready, subject};
 use crate::args::Describe;
 use crate::client::Client;
 use crate::exit::Exit;
@@ -55,30 +55,40 @@ struct Description {
     referrers: Vec<String>,
 }
 
-/// Shows everything about one object.
+/// The objects of a VLAN, or of a range.
+#[derive(Debug, Serialize)]
+struct Descriptions<'a> {
+    objects: &'a [Description],
+}
+
+/// Shows everything about one object, or about each object of a VLAN.
 pub(super) async fn run<W: Write>(
     client: &Client,
     given: Describe,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
-    let kind = given.kind.kind;
-    let Some(name) = get::single(given.kind, given.name)? else {
-        return Err(Failure::Usage(format!(
-            "the name is missing: sluice describe {} NAME; see `sluice get {0}`",
-            kind.collection()
-        )));
-    };
-    let resource = get::fetch(client, kind, &name).await?;
-    let referrers = referrers(client, kind, &name).await?;
+    let mut objects = Vec::new();
+    for object in subject::resolve(client, "describe", &given.kind, given.name.as_deref()).await? {
+        objects.push(describe(client, object.kind, &object.id).await?);
+    }
+    let texts: Result<Vec<_>, _> = objects.iter().map(|it| text(it, out.colour)).collect();
+    let text = texts?.join("\n");
+    let names = objects.iter().map(|it| it.resource.name.clone()).collect();
+    match objects.as_slice() {
+        [value] => out.report(&Report { value, names, text })?,
+        objects => out.report(&Report { value: &Descriptions { objects }, names, text })?,
+    }
+    Ok(Exit::Ok)
+}
+
+async fn describe(client: &Client, kind: Kind, name: &str) -> Result<Description, Failure> {
+    let resource = get::fetch(client, kind, name).await?;
+    let referrers = referrers(client, kind, name).await?;
     let (port, port_host) = match kind {
         Kind::Trunk | Kind::AccessPort => port(client, &resource).await?,
         _ => (None, None),
     };
-    let description = Description { resource, port, port_host, referrers };
-    let text = text(&description, out.colour)?;
-    let names = vec![description.resource.name.clone()];
-    out.report(&Report { value: &description, names, text })?;
-    Ok(Exit::Ok)
+    Ok(Description { resource, port, port_host, referrers })
 }
 
 /// Reads a port from this host, or else from the first of its hosts that answers, which is returned too.

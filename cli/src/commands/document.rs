@@ -2,10 +2,13 @@
 
 mod resources;
 
-use std::path::Path;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 
+use bridge_model::preflight::truncation::{self, Truncation};
 use bridge_model::replicated::Object;
 use bridge_model::site;
+use bridge_model::topology::{ObjectRef, Topology};
 
 use super::Document;
 use super::check::format_errors;
@@ -25,6 +28,47 @@ impl Document {
         }
     }
 
+    /// Reads one site document, or merges several into one.
+    pub(super) fn read_sites(paths: &[PathBuf]) -> Result<Self, Failure> {
+        if let [path] = paths {
+            return Self::read_site(path);
+        }
+        let parts: Result<Vec<_>, _> = paths.iter().map(|path| Self::read_site(path)).collect();
+        Self::merge(&parts?)
+    }
+
+    /// Like [`Self::read_sites`], for a command that does not need a file.
+    pub(super) fn read_sites_if_any(paths: &[PathBuf]) -> Result<Option<Self>, Failure> {
+        (!paths.is_empty()).then(|| Self::read_sites(paths)).transpose()
+    }
+
+    /// Refuses a part that is empty or cut off, because the merged text would hide that from the daemon.
+    fn merge(parts: &[Self]) -> Result<Self, Failure> {
+        let mut merged = Topology::default();
+        let mut sources: BTreeMap<ObjectRef, &str> = BTreeMap::new();
+        for part in parts {
+            let name = part.name.as_str();
+            if let Some(found) = Truncation::of(&part.text) {
+                let help = if found.is_empty() { "leave it out" } else { found.help() };
+                return Err(Failure::Site(format!("{name} {found}; {help}")));
+            }
+            let site = site::parse_objects(name, &part.text);
+            for object in
+                site.map_err(|errors| Failure::Site(format_errors(&errors)))?.all_objects()
+            {
+                let reference = object.reference();
+                if let Some(first) = sources.insert(reference.clone(), name) {
+                    let why = format!("{reference} is in both {first} and {name}: remove one");
+                    return Err(Failure::Site(why));
+                }
+                merged.put(object);
+            }
+        }
+        let names: Vec<_> = parts.iter().map(|part| part.name.as_str()).collect();
+        let name = format!("{} (merged)", names.join(", "));
+        Ok(Self { name, text: truncation::export(&merged) })
+    }
+
     /// Parses the document's objects. Fails if there are none.
     pub(super) fn objects(&self) -> Result<Vec<Object>, Failure> {
         let site = site::parse_objects(&self.name, &self.text);
@@ -33,5 +77,32 @@ impl Document {
             return Err(Failure::Site(format!("{} holds no object", self.name)));
         }
         Ok(objects)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn merged(first: &str, second: &str) -> Result<Document, Failure> {
+        let part = |name: &str, text: &str| Document { name: name.into(), text: text.into() };
+        Document::merge(&[part("a.yaml", first), part("b.yaml", second)])
+    }
+
+    #[test]
+    fn documents_merge_unless_one_is_damaged_or_repeats_an_object() {
+        let web = "bridges: [{name: web}]";
+        let both = merged(web, "bridges: [{name: db}]\naccessPorts: [{name: p, bridge: web}]");
+
+        assert_eq!(both.unwrap().objects().unwrap().len(), 3);
+        for (second, words) in [
+            (web, "bridges/web is in both a.yaml and b.yaml"),
+            ("", "b.yaml is empty"),
+            ("trunks:", "b.yaml looks cut off"),
+            ("bridges: [{nmae: db}]", "b.yaml:1:"),
+        ] {
+            let error = merged(web, second).unwrap_err().to_string();
+            assert!(error.contains(words), "{error}");
+        }
     }
 }

@@ -1,7 +1,8 @@
-//! `sluice edit`: one object in the user's editor.
+//! `sluice edit`: an object, or those of a VLAN, in the user's editor.
 //!
 //! The temporary file is removed only once the change is applied, or if it was not edited.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -9,14 +10,14 @@ use std::process::Command;
 use bridge_model::preflight::truncation::Truncation;
 use bridge_model::replicated::Object;
 use bridge_model::site;
-use bridge_model::topology::Topology;
-use proto::v1::{
-    ChangeResponse, CreateResourceRequest, ErrorReason, Resource, UpdateResourceRequest,
-};
+use bridge_model::topology::{ObjectRef, Topology};
+use proto::v1::batch_change_request::step::Step;
+use proto::v1::{ChangeResponse, ErrorReason, Resource, UpdateResourceRequest};
 
+use super::change::Change;
 use super::confirm::{confirm_default_yes, is_interactive};
-use super::{Document, get, history, request};
-use crate::args::{Edit, RequestId};
+use super::{Document, create, get, subject};
+use crate::args::Edit;
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
@@ -27,36 +28,35 @@ const HEADER: &str = "\
 # A key that is a comment has its default. `sluice explain KEY` says what a key means.
 ";
 
-/// An object that is being edited.
+/// The objects that are being edited.
 #[derive(Debug)]
 struct Session<'a> {
     client: &'a Client,
-    given: &'a Edit,
-    original: Object,
-    etag: String,
+    change: Change<'a>,
+    original: Topology,
+    etags: BTreeMap<ObjectRef, String>,
     /// Initial contents of the file.
     text: String,
     path: PathBuf,
 }
 
-/// Lets the user edit the object, and stores the result unless it was modified concurrently.
+/// Lets the user edit the objects, and stores the result unless one was modified concurrently.
 pub(super) async fn run<W: Write>(
     client: &Client,
     given: &Edit,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
-    let kind = given.object.kind;
-    let Some(name) = get::single(given.object.clone(), given.name.clone())? else {
-        return Err(Failure::Usage(format!(
-            "the name is missing: sluice edit {}/NAME; see `sluice get {0}`",
-            kind.collection()
-        )));
-    };
-    let read = get::fetch_or_default(client, kind, &name).await?;
-    let original = get::model(&read)?;
-    let text = format!("{HEADER}{}", site::to_editable(&single_object_site(&original)));
+    let name = given.name.as_deref();
+    let command = ["edit", given.object.word.as_str(), name.unwrap_or_default()];
+    let change = Change::new(client, &given.change, &command).await?;
+    if let Some(exit) = change.report_if_repeated(out).await? {
+        return Ok(exit);
+    }
+    let objects = subject::resolve(client, "edit", &given.object, name).await?;
+    let (original, etags) = read(client, &objects).await?;
+    let text = format!("{HEADER}{}", site::to_editable(&original));
     let path = scratch_file(&text)?;
-    let session = Session { client, given, original, etag: read.etag, text, path };
+    let mut session = Session { client, change, original, etags, text, path };
     let outcome = session.edit_until_accepted().await;
     let path = session.path.display();
     let is_edited = std::fs::read(&session.path).is_ok_and(|now| now != session.text.as_bytes());
@@ -64,9 +64,9 @@ pub(super) async fn run<W: Write>(
         Err(failure) if is_edited => Err(failure.advise(&format!(
             "your edit is kept in {path}; see `sluice diff -f {path}`, then `sluice apply -f {path}`"
         ))),
-        Ok(Some(plan)) if given.dry_run => {
+        Ok(Some(plan)) if session.change.dry_run => {
             print_note(&format!("note: your edit is kept in {path}"));
-            history::finish(&plan, given.dry_run, out)
+            session.change.report(&plan, out)
         }
         outcome => {
             // If removal fails, only an owner-only temporary file is left.
@@ -75,7 +75,7 @@ pub(super) async fn run<W: Write>(
                 print_note("the file is unchanged or empty: nothing was changed");
                 return Ok(Exit::Ok);
             };
-            history::finish(&answer, given.dry_run, out)
+            session.change.report(&answer, out)
         }
     }
 }
@@ -83,7 +83,7 @@ pub(super) async fn run<W: Write>(
 impl Session<'_> {
     /// Opens the editor, and offers to reopen it after each validation error. Returns `None` if there is nothing to
     /// change.
-    async fn edit_until_accepted(&self) -> Result<Option<ChangeResponse>, Failure> {
+    async fn edit_until_accepted(&mut self) -> Result<Option<ChangeResponse>, Failure> {
         loop {
             open_editor(&self.path).await?;
             match self.submit().await {
@@ -92,6 +92,7 @@ impl Session<'_> {
                     if !confirm_default_yes("Edit again?")? {
                         return Err(Failure::Site("nothing was changed".to_owned()));
                     }
+                    self.change.identity.renew()?;
                 }
                 outcome => return outcome,
             }
@@ -104,37 +105,25 @@ impl Session<'_> {
         if is_empty || document.text == self.text {
             return Ok(None);
         }
-        let reference = self.original.reference();
-        let edited = match document.objects()?.as_slice() {
-            [edited] if edited.reference() == reference => Resource::from(edited),
-            _ => {
-                return Err(Failure::Site(format!(
-                    "the file has to hold {reference} and no other object: `edit` neither renames nor adds"
-                )));
-            }
+        let edited = document.objects()?;
+        let names: Vec<_> = self.etags.keys().map(ToString::to_string).collect();
+        let names = names.join(", ");
+        let is_known = |object: &Object| self.etags.contains_key(&object.reference());
+        if edited.len() != self.etags.len() || !edited.iter().all(is_known) {
+            return Err(Failure::Site(format!(
+                "the file has to hold {names} and no other object: `edit` neither renames nor adds"
+            )));
+        }
+        let step = |object: &Object| match self.etags.get(&object.reference()) {
+            Some(etag) if !etag.is_empty() => Step::Update(UpdateResourceRequest {
+                resource: Some(Resource { etag: etag.clone(), ..object.into() }),
+                ..UpdateResourceRequest::default()
+            }),
+            // Default fail-over timers are not stored and have no etag, so a conflict appears as `ResourceExists`.
+            _ => create::step(object),
         };
-        let resource = Some(Resource { etag: self.etag.clone(), ..edited });
-        let validate_only = self.given.dry_run;
-        let request_id = request::id(&RequestId { request_id: None }, validate_only)?;
-        let ownership = &self.given.ownership;
-        let (owner, force) = (request::owner(self.client, ownership).await?, ownership.force);
-        let (mut config, task) = (self.client.config(), format!("change {reference}"));
-        // Default fail-over timers are not stored and have no etag, so a conflict appears as `ResourceExists`.
-        let answer = if self.etag.is_empty() {
-            let request =
-                CreateResourceRequest { resource, request_id, validate_only, owner, force };
-            self.client.call(&task, config.create_resource(request)).await
-        } else {
-            let request = UpdateResourceRequest {
-                resource,
-                request_id,
-                validate_only,
-                owner,
-                force,
-                ..Default::default()
-            };
-            self.client.call(&task, config.update_resource(request)).await
-        };
+        let steps = edited.iter().map(step).collect();
+        let answer = self.change.submit(&format!("change {names}"), steps).await;
         let conflicts = [ErrorReason::EtagMismatch, ErrorReason::ResourceExists].map(Some);
         match answer {
             Err(failure) if conflicts.contains(&failure.reason()) => {
@@ -147,20 +136,28 @@ impl Session<'_> {
     /// Extends the `conflict` error with the change that was made concurrently, which applying the edited file would
     /// undo.
     async fn with_other_change(&self, conflict: Failure) -> Failure {
-        let reference = self.original.reference();
-        let read = get::fetch(self.client, reference.kind, &reference.id).await;
-        let Ok(now) = read.and_then(|read| get::model(&read)) else { return conflict };
-        match single_object_site(&self.original).diff(&single_object_site(&now)).first() {
+        let objects: Vec<_> = self.etags.keys().cloned().collect();
+        let Ok((now, _)) = read(self.client, &objects).await else { return conflict };
+        match self.original.diff(&now).first() {
             Some(change) => conflict.advise(&format!("changed while you were editing: {change}")),
             None => conflict,
         }
     }
 }
 
-fn single_object_site(object: &Object) -> Topology {
-    let mut site = Topology::default();
-    site.put(object.clone());
-    site
+/// Reads the objects, and the etag of each.
+async fn read(
+    client: &Client,
+    objects: &[ObjectRef],
+) -> Result<(Topology, BTreeMap<ObjectRef, String>), Failure> {
+    let (mut site, mut etags) = (Topology::default(), BTreeMap::new());
+    for object in objects {
+        let resource = get::fetch_or_default(client, object.kind, &object.id).await?;
+        let object = get::model(&resource)?;
+        etags.insert(object.reference(), resource.etag);
+        site.put(object);
+    }
+    Ok((site, etags))
 }
 
 /// Creates a temporary file that only this user can read, and that persists however the program exits.

@@ -7,12 +7,14 @@ use bridge_model::types::VlanId;
 use proto::v1::flush_macs_request::{AllScope, GatewayBridgeScope, Scope};
 use proto::v1::mac::Origin;
 use proto::v1::{
-    AddMacRequest, DeleteMacRequest, FlushMacsRequest, ListMacsRequest, ListMacsResponse, Mac,
-    StaticMac,
+    AddMacRequest, DeleteMacRequest, DeleteMacResponse, FlushMacsRequest, ListMacsRequest,
+    ListMacsResponse, Mac, StaticMac,
 };
 
+use super::change::repeated_text;
+use super::get;
 use super::hosts::{self, Body, View};
-use super::request;
+use super::request::Identity;
 use crate::args::{Fdb, FdbAdd, FdbDel, FdbFlush, FdbShow};
 use crate::client::Client;
 use crate::exit::Exit;
@@ -56,7 +58,7 @@ async fn show<W: Write>(
         bridge: given.bridge.unwrap_or_default(),
         port: given.port.unwrap_or_default(),
         vid: number(given.vid),
-        mac: given.mac.map(|mac| mac.to_string()).unwrap_or_default(),
+        mac: given.mac.or(given.address).map(|mac| mac.to_string()).unwrap_or_default(),
         origin: origin.into(),
         page_size: 0,
         page_token: String::new(),
@@ -129,25 +131,33 @@ async fn add<W: Write>(
 ) -> Result<Exit, Failure> {
     let mac = given.mac.to_string();
     let task = format!("add {mac} to bridge {}", given.bridge);
-    let id = request::id(&given.request, given.dry_run)?;
     let is_seeded = !given.address.is_empty() || given.router.is_some();
-    let request = AddMacRequest {
-        mac: Some(StaticMac {
-            bridge: given.bridge,
-            mac,
-            port: given.port,
-            vid: number(given.vid),
-            inner_vid: number(given.inner_vid),
-            payload_vid: number(given.payload_vid),
-            addresses: given.address.iter().map(ToString::to_string).collect(),
-            router: given.router,
-        }),
-        request_id: id.clone(),
-        validate_only: given.dry_run,
+    let wanted = StaticMac {
+        bridge: given.bridge,
+        mac,
+        port: given.port,
+        vid: number(given.vid),
+        inner_vid: number(given.inner_vid),
+        payload_vid: number(given.payload_vid),
+        addresses: given.address.iter().map(ToString::to_string).collect(),
+        router: given.router,
     };
+    let fields = serde_json::to_string(&wanted).unwrap_or_default();
+    let identity = Identity::new(&given.request, given.dry_run, &["fdb add", &fields])?;
+    // For the other formats, the daemon repeats the answer in its usual form.
+    if out.format.is_text()
+        && let Some(answer) = identity.earlier_answer(client, "").await?
+    {
+        out.raw(&repeated_text(&answer, out.colour))?;
+        return Ok(Exit::Ok);
+    }
+    let request = identity.request(AddMacRequest {
+        mac: Some(wanted),
+        request_id: identity.id.clone(),
+        validate_only: given.dry_run,
+    });
     let mut state = client.state();
-    let added = client.call(&task, state.add_mac(request)).await;
-    let added = added.map_err(|failure| failure.with_request(id))?;
+    let added = identity.call(client, &task, state.add_mac(request)).await?;
     let entry = added.mac.clone().unwrap_or_default();
     // Release 0.1.0 drops the fields that it does not know.
     if is_seeded && entry.addresses.is_empty() && entry.router.is_none() {
@@ -213,17 +223,24 @@ async fn delete<W: Write>(
 ) -> Result<Exit, Failure> {
     let mac = given.mac.to_string();
     let task = format!("remove {mac} from bridge {}", given.bridge);
-    let id = request::id(&given.request, false)?;
-    let request = DeleteMacRequest {
+    let vid = given.vid.map(|vid| vid.to_string()).unwrap_or_default();
+    let identity = Identity::new(&given.request, false, &["fdb del", &mac, &given.bridge, &vid])?;
+    if let Some(answer) = identity.earlier_answer(client, "").await? {
+        let removed = answer.differences.len() as u64;
+        let value = DeleteMacResponse { removed, revision: answer.revision };
+        let text = repeated_text(&answer, out.colour);
+        out.report(&Report { value: &value, names: vec![mac], text })?;
+        return Ok(Exit::Ok);
+    }
+    let request = identity.request(DeleteMacRequest {
         bridge: given.bridge.clone(),
         mac: mac.clone(),
         vid: number(given.vid),
         allow_missing: given.allow_missing,
-        request_id: id.clone(),
-    };
+        request_id: identity.id.clone(),
+    });
     let mut state = client.state();
-    let deleted = client.call(&task, state.delete_mac(request)).await;
-    let deleted = deleted.map_err(|failure| failure.with_request(id))?;
+    let deleted = identity.call(client, &task, state.delete_mac(request)).await?;
     let text = if deleted.removed == 0 {
         format!("no entry {mac} in bridge {}\n", given.bridge)
     } else {
@@ -235,9 +252,20 @@ async fn delete<W: Write>(
 
 async fn flush<W: Write>(
     client: &Client,
-    given: FdbFlush,
+    mut given: FdbFlush,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
+    if given.vid.is_some() && given.gateway_bridge.is_none() {
+        let site = get::whole_site(client).await?.topology;
+        let names: Vec<_> = site.gateway_bridges.keys().collect();
+        let [only] = names.as_slice() else {
+            let count = names.len();
+            let why =
+                format!("the site has {count} gateway bridges: name one with --gateway-bridge");
+            return Err(Failure::Usage(why));
+        };
+        given.gateway_bridge = Some(only.to_string());
+    }
     let (scope, what) = scope(given);
     let mut state = client.state();
     let request = FlushMacsRequest { scope: Some(scope) };

@@ -1,5 +1,6 @@
 //! `sluice get`: the objects of a site.
 
+mod kinds;
 mod vlans;
 mod watch;
 
@@ -22,7 +23,7 @@ use proto::v1::{
 use super::apply::as_json;
 use super::check::format_errors;
 use super::{interface, ready};
-use crate::args::{Get, Listed, Target};
+use crate::args::{Get, Listed};
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
@@ -77,7 +78,8 @@ pub(super) async fn run<W: Write>(
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
     let (kind, name) = match given.kind.clone() {
-        Listed::Objects(target) => (target.kind, single(target, given.name.clone())?),
+        Listed::Objects(target) => (target.kind, one_name(target.name, given.name.clone())?),
+        Listed::Kinds(kinds) => return kinds::run(client, &kinds, &given, out).await,
         Listed::Interfaces(_) if given.watch || given.export || given.selector.is_some() => {
             let why = "interfaces are no objects of the site: --selector, --watch and --export do not apply";
             return Err(Failure::Usage(why.to_owned()));
@@ -174,11 +176,10 @@ pub(super) async fn whole_site(client: &Client) -> Result<Site, Failure> {
 }
 
 /// Returns the object name, given either as `KIND/NAME` or as `KIND NAME`. Fails if both are given.
-pub(super) fn single(target: Target, name: Option<String>) -> Result<Option<String>, Failure> {
-    one_name(target.name, name)
-}
-
-fn one_name(first: Option<String>, second: Option<String>) -> Result<Option<String>, Failure> {
+pub(super) fn one_name(
+    first: Option<String>,
+    second: Option<String>,
+) -> Result<Option<String>, Failure> {
     match (first, second) {
         (Some(first), Some(second)) => Err(Failure::Usage(format!(
             "two names are given, {first:?} and {second:?}: name one object, or none"

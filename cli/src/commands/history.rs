@@ -1,21 +1,20 @@
 //! `sluice history`, `rollback` and `confirm`: list, undo and confirm changes to the site.
 
-use std::fmt::Write as _;
 use std::io::Write;
 
+use bridge_model::topology::Kind;
 use pbjson_types::Timestamp;
 use proto::v1::revision_record::Cause;
-use proto::v1::{
-    ChangeResponse, ConfirmRequest, ListRevisionsRequest, RevisionRecord, RollbackRequest,
-};
+use proto::v1::{ConfirmRequest, ListRevisionsRequest, RevisionRecord, RollbackRequest};
 
-use super::apply::{differences_text, unreachable_hosts_text};
-use super::{notes, request};
-use crate::args::{Confirm, History, Rollback};
+use super::apply::differences_text;
+use super::change::Change;
+use super::{request, subject};
+use crate::args::{self, ChangeOptions, Confirm, History, Rollback};
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::{Format, Output, Report, Table, span, utc_time};
+use crate::output::{Format, Output, Report, Table, utc_time};
 
 /// Lists changes, newest first.
 pub(super) async fn history<W: Write>(
@@ -23,10 +22,15 @@ pub(super) async fn history<W: Write>(
     given: &History,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
+    let word = given.object.as_deref().filter(|_| given.name.is_none());
+    if let Some(revision) = word.and_then(|word| word.parse().ok()) {
+        return one_revision(client, revision, out).await;
+    }
     let request = ListRevisionsRequest {
         page_size: i32::from(given.limit),
         page_token: String::new(),
-        object: given.object.clone().unwrap_or_default(),
+        object: object(client, given).await?,
+        revision: 0,
     };
     let mut config = client.config();
     let request = request::with_long_answer(request);
@@ -39,6 +43,48 @@ pub(super) async fn history<W: Write>(
         table.row(cells(record, wide));
     }
     out.report(&Report { value: &answer, names, text: table.text() })?;
+    Ok(Exit::Ok)
+}
+
+/// Returns the resource name that the history is limited to; for a VLAN, that of its link. Empty for all objects.
+async fn object(client: &Client, given: &History) -> Result<String, Failure> {
+    let Some(word) = &given.object else { return Ok(String::new()) };
+    // The daemon explains a malformed name.
+    let Ok(named) = args::subject(word) else { return Ok(word.clone()) };
+    match subject::resolve(client, "history", &named, given.name.as_deref()).await?.as_slice() {
+        [object] => Ok(object.to_string()),
+        [link, bridge] if bridge.kind == Kind::Bridge => Ok(link.to_string()),
+        _ => Err(Failure::Usage("name one object or one VLAN".to_owned())),
+    }
+}
+
+/// Shows one revision with all its differences.
+async fn one_revision<W: Write>(
+    client: &Client,
+    revision: u64,
+    out: &mut Output<W>,
+) -> Result<Exit, Failure> {
+    let request =
+        request::with_long_answer(ListRevisionsRequest { revision, ..Default::default() });
+    let mut config = client.config();
+    let mut answer = client.call("read the history", config.list_revisions(request)).await?;
+    // Releases before 0.3.0 ignore `revision`, and send the newest changes.
+    answer.revisions.retain(|record| record.revision == revision);
+    let Some(record) = answer.revisions.first() else {
+        let message =
+            format!("revision {revision} is not among the newest\n  see `sluice history`");
+        return Err(Failure::NotFound { message });
+    };
+    let text = format!(
+        "revision {revision}   {} UTC   {} on {}   {}\n{}{}",
+        record.time.as_ref().map(utc_time).unwrap_or_default(),
+        record.author,
+        record.origin,
+        cause(record),
+        differences_text(&record.differences, &[], out.colour),
+        deadline_text(record.confirm_deadline.as_ref()),
+    );
+    out.report(&Report { value: &answer, names: vec![revision.to_string()], text })?;
     Ok(Exit::Ok)
 }
 
@@ -81,58 +127,28 @@ pub(super) async fn rollback<W: Write>(
     given: &Rollback,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
-    let id = request::id(&given.request, given.dry_run)?;
-    let request = RollbackRequest {
-        to_revision: given.revision.unwrap_or(0),
-        request_id: id.clone(),
-        validate_only: given.dry_run,
-        expected_revision: 0,
-        owner: request::owner(client, &given.ownership).await?,
-        force: given.ownership.force,
+    let options = ChangeOptions {
+        dry_run: given.dry_run,
+        confirm: None,
+        request: given.request.clone(),
+        ownership: given.ownership.clone(),
     };
+    let to_revision = given.revision.unwrap_or(0);
+    let change = Change::new(client, &options, &["rollback", &to_revision.to_string()]).await?;
+    if let Some(exit) = change.report_if_repeated(out).await? {
+        return Ok(exit);
+    }
+    let request = change.identity.request(RollbackRequest {
+        to_revision,
+        request_id: change.identity.id.clone(),
+        validate_only: change.dry_run,
+        expected_revision: 0,
+        owner: change.owner.clone(),
+        force: change.force,
+    });
     let mut config = client.config();
-    let answer =
-        client.call("roll back", config.rollback(request::with_long_answer(request))).await;
-    let answer = answer.map_err(|failure| failure.with_request(id))?;
-    show(&answer, &answer.notes, given.dry_run, out)
-}
-
-/// Prints the response to a change, with the notes about unrelated objects collapsed.
-pub(super) fn finish<W: Write>(
-    answer: &ChangeResponse,
-    dry_run: bool,
-    out: &mut Output<W>,
-) -> Result<Exit, Failure> {
-    show(answer, &notes::of_change(&answer.notes, &answer.differences), dry_run, out)
-}
-
-/// Prints the response to a change. Text output shows `notes` instead of the response's own.
-fn show<W: Write>(
-    answer: &ChangeResponse,
-    notes: &[String],
-    dry_run: bool,
-    out: &mut Output<W>,
-) -> Result<Exit, Failure> {
-    let mut text = differences_text(&answer.differences, notes, out.colour);
-    if answer.differences.is_empty() {
-        _ = writeln!(text, "no differences: the site is at revision {}", answer.revision);
-    } else if dry_run {
-        text.push_str("nothing was changed (--dry-run)\n");
-    } else {
-        _ = write!(text, "applied   revision {}", answer.revision);
-        if answer.programmed {
-            _ = write!(text, "   programmed on this host in {}", span(answer.elapsed.as_ref()));
-        }
-        text.push('\n');
-        text.push_str(&unreachable_hosts_text(&answer.silent_hosts));
-    }
-    let names = answer.differences.iter().map(|found| found.object.clone()).collect();
-    out.report(&Report { value: answer, names, text })?;
-    if dry_run || answer.programmed || answer.differences.is_empty() {
-        Ok(Exit::Ok)
-    } else {
-        Err(Failure::NotProgrammed { revision: answer.revision })
-    }
+    let answer = change.identity.call(client, "roll back", config.rollback(request)).await?;
+    change.report_with(&answer, &answer.notes, out)
 }
 
 /// Confirms the change that awaits confirmation.

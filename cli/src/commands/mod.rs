@@ -2,9 +2,9 @@
 
 mod apply;
 mod assignment;
-mod batch;
 mod bundle;
 mod capture;
+mod change;
 mod check;
 mod clear;
 mod cluster;
@@ -40,6 +40,7 @@ mod redundancy;
 mod request;
 mod set;
 mod status;
+mod subject;
 mod suppression;
 mod top;
 mod trace;
@@ -52,7 +53,9 @@ mod wait;
 use std::io::{self, Read, Write};
 use std::path::Path;
 
-use crate::args::{Arguments, Command, Drill, Global, Host};
+use bridge_model::text::Quoted;
+
+use crate::args::{Arguments, Command, Drill, Global, Host, habits};
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
@@ -66,6 +69,11 @@ pub(crate) fn run<W: Write>(arguments: Arguments, mut output: Output<W>) -> Resu
     let out = &mut output;
     match arguments.command {
         Command::Explain(given) => explain::run(&given, out),
+        Command::Show { words } => Err(Failure::Usage(format!(
+            "{}: expected one of these, or a kind of object:{}",
+            Quoted(format!("show {}", words.join(" ")).trim_end()),
+            habits::overview()
+        ))),
         Command::Check(given) => check::run(&given, out),
         Command::Host(Host::Setup(given)) => host_setup::run(&given, out),
         Command::Completion { shell } => offline::completion(shell, out),
@@ -118,7 +126,7 @@ async fn run_online<W: Write>(
         Command::Lldp(given) => lldp::run(&client, given, out).await,
         Command::Clear(given) => clear::run(&client, given, out).await,
         Command::Diff(given) => apply::diff(&client, &given, out).await,
-        Command::Export => apply::export(&client, out).await,
+        Command::Export(given) => apply::export(&client, &given, out).await,
         Command::Wait(given) => wait::run(&client, given, out).await,
         Command::Delete(given) => delete::run(&client, &given, out).await,
         Command::History(given) => history::history(&client, &given, out).await,
@@ -131,6 +139,7 @@ async fn run_online<W: Write>(
         Command::Version
         | Command::SupportBundle(_)
         | Command::Explain(_)
+        | Command::Show { .. }
         | Command::Check(_)
         | Command::Host(_)
         | Command::Completion { .. }

@@ -5,17 +5,93 @@ use std::io::Read as _;
 use std::path::PathBuf;
 
 use bridge_model::replicated::LogVersion;
-use proto::limits::{ANSWER_BYTES_HEADER, LARGEST_ANSWER_BYTES};
-use proto::v1::{ErrorReason, GetClusterRequest};
-use tonic::Request;
+use proto::limits::{ANSWER_BYTES_HEADER, FINGERPRINT_HEADER, LARGEST_ANSWER_BYTES};
+use proto::v1::{ChangeResponse, ErrorReason, GetAnswerRequest, GetClusterRequest};
+use tonic::{Request, Response, Status};
 
 use crate::args::{Ownership, RequestId};
 use crate::client::Client;
 use crate::failure::Failure;
 
-/// Returns the given request id or a random one; empty for a dry run, which changes nothing.
-pub(super) fn id(given: &RequestId, dry_run: bool) -> Result<String, Failure> {
-    if dry_run { Ok(String::new()) } else { given.request_id.clone().map_or_else(random, Ok) }
+/// The identity of a change, under which it can be repeated safely.
+#[derive(Debug)]
+pub(super) struct Identity {
+    /// Empty for a dry run, which changes nothing.
+    pub(super) id: String,
+    /// Whether the user gave the id, so that the change may have been made before.
+    is_given: bool,
+    /// A hash of the command. The request cannot serve as that, because it depends on the site, which a first attempt
+    /// may have changed.
+    fingerprint: u64,
+}
+
+impl Identity {
+    /// Uses the given id or a random one. `command` holds everything that the user asked for.
+    pub(super) fn new(given: &RequestId, dry_run: bool, command: &[&str]) -> Result<Self, Failure> {
+        let (id, is_given) = match &given.request_id {
+            _ if dry_run => (String::new(), false),
+            Some(id) => (id.clone(), true),
+            None => (random()?, false),
+        };
+        Ok(Self { id, is_given, fingerprint: fingerprint(command) })
+    }
+
+    /// Takes a new id, for another attempt after a refusal.
+    pub(super) fn renew(&mut self) -> Result<(), Failure> {
+        if !self.id.is_empty() {
+            (self.id, self.is_given) = (random()?, false);
+        }
+        Ok(())
+    }
+
+    /// Returns the answer to an earlier attempt, if one has succeeded.
+    pub(super) async fn earlier_answer(
+        &self,
+        client: &Client,
+        owner: &str,
+    ) -> Result<Option<ChangeResponse>, Failure> {
+        if !self.is_given {
+            return Ok(None);
+        }
+        let request = with_long_answer(GetAnswerRequest {
+            request_id: self.id.clone(),
+            fingerprint: self.fingerprint.to_string(),
+            owner: owner.to_owned(),
+        });
+        let mut changes = client.changes();
+        match self.call(client, "look up the request id", changes.get_answer(request)).await {
+            Ok(found) => Ok(found.answer),
+            // An older daemon lacks the method. Any other refusal is left for the change itself to report.
+            Err(Failure::Api { .. }) => Ok(None),
+            Err(failure) => Err(failure),
+        }
+    }
+
+    /// Wraps the message of the change in a request.
+    pub(super) fn request<T>(&self, message: T) -> Request<T> {
+        let mut request = with_long_answer(message);
+        request.metadata_mut().insert(FINGERPRINT_HEADER, self.fingerprint.into());
+        request
+    }
+
+    /// Awaits the answer to the change. If its outcome is unknown, the error says how to repeat it.
+    pub(super) async fn call<T>(
+        &self,
+        client: &Client,
+        task: &str,
+        answer: impl Future<Output = Result<Response<T>, Status>>,
+    ) -> Result<T, Failure> {
+        client.call(task, answer).await.map_err(|failure| failure.with_request(self.id.clone()))
+    }
+}
+
+/// Hashes words with 64-bit FNV-1a, which is the same in every release.
+fn fingerprint(words: &[&str]) -> u64 {
+    // No text contains the byte 0xff, so it separates the words.
+    let bytes = words.iter().flat_map(|word| word.bytes().chain([0xff]));
+    bytes.fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {
+        (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
+    })
 }
 
 /// Returns the `owner` field of a request.
@@ -28,15 +104,19 @@ pub(super) async fn owner(client: &Client, given: &Ownership) -> Result<String, 
 /// Fails if the daemon is too old for owners and limits. It would ignore those fields, and so prune the whole site or
 /// make a credential without limits.
 pub(super) async fn require_owners(client: &Client) -> Result<(), Failure> {
+    require_release_3(client, "knows neither owners nor limits").await
+}
+
+/// Fails if the daemon is older than release 0.3.0. `lack` says what it cannot do.
+pub(super) async fn require_release_3(client: &Client, lack: &str) -> Result<(), Failure> {
     let (task, mut service) = ("check the daemon's release", client.cluster());
     let cluster = client.call(task, service.get_cluster(GetClusterRequest {})).await?;
     let own = cluster.members.iter().find(|member| member.name == cluster.member);
     if own.is_some_and(|own| LogVersion::from_wire(own.supported_log_version) >= LogVersion::V3) {
         return Ok(());
     }
-    let message = format!("{} knows neither owners nor limits: upgrade it", cluster.member);
-    let status =
-        tonic::Status::from(proto::failure::Failure::new(ErrorReason::UpgradeRequired, message));
+    let message = format!("{} {lack}: upgrade it", cluster.member);
+    let status = Status::from(proto::failure::Failure::new(ErrorReason::UpgradeRequired, message));
     Err(Failure::Api { task: task.to_owned(), status: status.into() })
 }
 
@@ -67,6 +147,12 @@ fn random() -> Result<String, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn fingerprint_keeps_words_apart() {
+        assert_ne!(fingerprint(&["vlans", "1", "0"]), fingerprint(&["vlans", "10"]));
+        assert_ne!(fingerprint(&["set", ""]), fingerprint(&["set"]));
+    }
 
     #[test]
     fn request_ids_are_uuids_and_differ() {

@@ -1,24 +1,39 @@
-//! `sluice set`: changes single fields of an object and leaves the others as they are.
+//! `sluice set`: changes single fields of objects and leaves the others as they are.
 //!
-//! The request carries an update mask, so concurrent changes to other fields are preserved.
+//! Each update carries a mask, so concurrent changes to other fields are preserved.
+
+mod allowed;
+mod vlans;
 
 use std::io::Write;
 
 use bridge_model::lacp::Mode;
 use bridge_model::replicated::Object;
 use bridge_model::site::{self, SiteError};
-use bridge_model::text::{AllowedVlans, Quoted};
-use bridge_model::topology::{Failover, Kind, Topology};
+use bridge_model::text::Quoted;
+use bridge_model::topology::{Failover, Kind, Selector, Topology};
+use proto::v1::batch_change_request::step::Step;
 use proto::v1::{Resource, UpdateResourceRequest};
 use serde_json::Value;
 
+use self::allowed::{is_relative, resolve_relative};
 use super::assignment::{self, Assignment};
-use super::{get, history, request};
-use crate::args::Set;
+use super::change::Change;
+use super::{get, subject};
+use crate::args::{Listed, Set, Target};
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::Output;
+
+/// The assignments to one object.
+#[derive(Debug)]
+struct Update {
+    current: Object,
+    /// Refuse the update unless the object still has this etag. An empty one is not checked.
+    etag: String,
+    assignments: Vec<Assignment>,
+}
 
 /// Runs `sluice set`.
 pub(super) async fn run<W: Write>(
@@ -26,37 +41,101 @@ pub(super) async fn run<W: Write>(
     given: &Set,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
-    let kind = given.object.kind;
-    let (name, texts) = assignment::split_name(given.object.name.as_deref(), &given.assignments);
-    let Some(name) = name.filter(|_| !texts.is_empty()) else {
-        let kind = kind.collection();
-        return Err(Failure::Usage(format!("expected: sluice set {kind}/NAME KEY=VALUE...")));
+    let selector = given.selector.as_ref().map(ToString::to_string).unwrap_or_default();
+    let mut command = vec!["set", selector.as_str(), given.object.word.as_str()];
+    command.extend(given.assignments.iter().map(String::as_str));
+    let change = Change::new(client, &given.change, &command).await?;
+    if let Some(exit) = change.report_if_repeated(out).await? {
+        return Ok(exit);
+    }
+    let updates = updates(client, given).await?;
+    let assignments = updates.first().map(|it| it.assignments.clone()).unwrap_or_default();
+    let site = if assignments.iter().any(is_relative) {
+        get::whole_site(client).await?.topology
+    } else {
+        Topology::default()
     };
+    let task = match updates.as_slice() {
+        [only] => format!("change {}", only.current.reference()),
+        all => format!("change {} objects", all.len()),
+    };
+    let note = updates.is_empty().then(|| format!("no object matches {selector}"));
+    let steps = updates.into_iter().map(|it| it.into_step(&site)).collect::<Result<_, _>>()?;
+    let answer = change.submit(&task, steps).await;
+    let mut answer = answer.map_err(|failure| explain_none(failure, &assignments))?;
+    answer.notes.splice(..0, note);
+    change.report(&answer, out)
+}
+
+/// Reads the objects that the command names.
+async fn updates(client: &Client, given: &Set) -> Result<Vec<Update>, Failure> {
+    let (name, texts) = if given.object.word.contains('/') {
+        (None, given.assignments.as_slice())
+    } else {
+        assignment::split_name(None, &given.assignments)
+    };
+    if texts.is_empty() {
+        return Err(Failure::Usage("expected: sluice set KIND/NAME KEY=VALUE...".to_owned()));
+    }
+    if let Ok(Listed::Vlans(list)) = &given.object.listed {
+        let site = get::whole_site(client).await?.topology;
+        return vlans::updates(&site, list.as_deref().or(name), given.selector.as_ref(), texts);
+    }
     let assignments: Vec<_> =
         texts.iter().map(|text| Assignment::parse(text)).collect::<Result<_, _>>()?;
-    let read = get::fetch_or_default(client, kind, name).await?;
-    let current = get::model(&read)?;
-    // `allowed+=` and `allowed-=` modify the list that was just read, so send the etag to avoid overwriting a
-    // concurrent change.
-    let etag = if assignments.iter().any(is_relative) { read.etag } else { String::new() };
-    let assignments = resolve_relative(&current, assignments)?;
-    let changed = assign(&current, &assignments)?;
-    let id = request::id(&given.request, given.dry_run)?;
-    let paths = update_mask(&assignments, &current, &changed);
-    let request = UpdateResourceRequest {
-        resource: Some(Resource { etag, ..(&changed).into() }),
-        update_mask: Some(pbjson_types::FieldMask { paths }),
-        allow_missing: current.reference() == Failover::reference(),
-        request_id: id.clone(),
-        validate_only: given.dry_run,
-        owner: request::owner(client, &given.ownership).await?,
-        force: given.ownership.force,
+    let mut resources = Vec::new();
+    if let Some(selector) = &given.selector {
+        resources = selected(client, given, name, selector).await?;
+    } else {
+        for object in subject::resolve(client, "set", &given.object, name).await? {
+            resources.push(get::fetch_or_default(client, object.kind, &object.id).await?);
+        }
+    }
+    // A selector, `allowed+=` and `allowed-=` depend on what was just read, which a concurrent change may outdate.
+    let is_guarded = given.selector.is_some() || assignments.iter().any(is_relative);
+    let update = |read: Resource| {
+        let current = get::model(&read)?;
+        let etag = if is_guarded { read.etag } else { String::new() };
+        Ok(Update { current, etag, assignments: assignments.clone() })
     };
-    let mut config = client.config();
-    let task = format!("change {}", current.reference());
-    let answer = client.call(&task, config.update_resource(request)).await;
-    let answer = answer.map_err(|failure| explain_none(failure.with_request(id), &assignments))?;
-    history::finish(&answer, given.dry_run, out)
+    resources.into_iter().map(update).collect()
+}
+
+/// Reads the objects of the named kinds that `selector` matches.
+async fn selected(
+    client: &Client,
+    given: &Set,
+    name: Option<&str>,
+    selector: &Selector,
+) -> Result<Vec<Resource>, Failure> {
+    let kinds = match (&given.object.listed, name) {
+        (Ok(Listed::Objects(Target { kind, name: None })), None) => std::slice::from_ref(kind),
+        (Ok(Listed::Kinds(kinds)), None) => kinds.as_slice(),
+        _ => {
+            let example = format!("sluice set bridges -l '{selector}' KEY=VALUE");
+            return Err(Failure::Usage(format!("with --selector, name only kinds: {example}")));
+        }
+    };
+    let mut resources = Vec::new();
+    for kind in kinds {
+        resources.extend(get::select(client, *kind, selector).await?.resources);
+    }
+    Ok(resources)
+}
+
+impl Update {
+    fn into_step(self, site: &Topology) -> Result<Step, Failure> {
+        let Self { current, etag, assignments } = self;
+        let assignments = resolve_relative(site, &current, assignments)?;
+        let changed = assign(&current, &assignments)?;
+        let paths = update_mask(&assignments, &current, &changed);
+        Ok(Step::Update(UpdateResourceRequest {
+            resource: Some(Resource { etag, ..(&changed).into() }),
+            update_mask: Some(pbjson_types::FieldMask { paths }),
+            allow_missing: current.reference() == Failover::reference(),
+            ..UpdateResourceRequest::default()
+        }))
+    }
 }
 
 /// Returns the API fields that the assignments change. Release 0.1.0 rejects `noLacp` in a mask, so it is included only
@@ -65,49 +144,6 @@ fn update_mask(assignments: &[Assignment], current: &Object, changed: &Object) -
     let is_static = |object: &Object| matches!(object.bare(), Object::Lag(lag) if lag.lacp.mode == Mode::Static);
     let paths = assignments.iter().flat_map(|it| it.mask_paths(current.reference().kind));
     paths.filter(|path| path != "noLacp" || is_static(current) || is_static(changed)).collect()
-}
-
-/// Whether the assignment is `allowed+=LIST` or `allowed-=LIST`.
-fn is_relative(assignment: &Assignment) -> bool {
-    matches!(assignment.key(), "allowed+" | "allowed-")
-}
-
-/// Replaces `allowed+=` and `allowed-=` with assignments of the resulting lists.
-fn resolve_relative(
-    current: &Object,
-    assignments: Vec<Assignment>,
-) -> Result<Vec<Assignment>, Failure> {
-    let mut done = Vec::new();
-    for assignment in assignments {
-        if !is_relative(&assignment) {
-            done.push(assignment);
-            continue;
-        }
-        let refuse = |why: &str| {
-            Failure::Site(format!("{}: {}=: {why}", current.reference(), assignment.key()))
-        };
-        let vids = match assignment.text().unwrap_or_default().parse::<AllowedVlans>() {
-            Ok(AllowedVlans::Only(vids)) => vids,
-            Ok(AllowedVlans::Linked) => return Err(refuse("expected VIDs such as 10,20-30")),
-            Err(why) => return Err(refuse(&why.to_string())),
-        };
-        let earlier: Vec<_> = done.iter().filter(|it| it.key() == "allowed").cloned().collect();
-        let so_far = assign(current, &earlier)?;
-        let Object::Trunk(trunk) = so_far.bare() else {
-            return Err(refuse("only a trunk has this key"));
-        };
-        let mut allowed = trunk.allowed.clone().ok_or_else(|| {
-            refuse("the trunk has no list, and allows every linked VLAN; set one with allowed=LIST")
-        })?;
-        if assignment.key() == "allowed+" {
-            allowed.add(&vids);
-        } else {
-            allowed = allowed.difference(&vids);
-        }
-        let list = if allowed.is_empty() { "none".to_owned() } else { allowed.to_string() };
-        done.push(Assignment::new("allowed", &list));
-    }
-    Ok(done)
 }
 
 /// Returns `current` with the assignments applied.

@@ -16,7 +16,7 @@ use serde::Serialize;
 
 pub(crate) use self::escape::{indented, lines as escaped_lines};
 pub(crate) use self::progress::Progress;
-pub(crate) use self::table::Table;
+pub(crate) use self::table::{Table, hide_headings, shows_headings};
 pub(crate) use self::text::{
     OUTCOME, byte_size, duration, enum_word, exact_span, gap, grouped, outage, outcome, rate, span,
     utc_time, vid_ranges, yes_no,

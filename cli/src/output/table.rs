@@ -3,6 +3,7 @@
 mod fit;
 
 use std::fmt::Write as _;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bridge_model::text::Escaped;
 use comfy_table::presets::NOTHING;
@@ -13,6 +14,17 @@ use super::{Colour, Tone, width};
 
 /// Placeholder for an empty cell, so that every row has the same number of fields.
 const EMPTY: &str = "-";
+
+/// Set by `--no-headers`, which applies to every table that the process prints.
+static HIDES_HEADINGS: AtomicBool = AtomicBool::new(false);
+
+pub(crate) fn hide_headings() {
+    HIDES_HEADINGS.store(true, Ordering::Relaxed);
+}
+
+pub(crate) fn shows_headings() -> bool {
+    !HIDES_HEADINGS.load(Ordering::Relaxed)
+}
 
 /// A table under construction.
 #[derive(Debug)]
@@ -125,7 +137,8 @@ impl Table {
         paint: impl Fn(usize, &str) -> String,
         details: impl Fn(usize) -> String,
     ) -> String {
-        self.render(width::limit(), paint, details)
+        // Without headings, position is all that identifies a cell, so no column may move.
+        self.render(width::limit().filter(|_| shows_headings()), paint, details)
     }
 
     fn render(
@@ -146,7 +159,8 @@ impl Table {
         };
         let grid = self.grid(&layout);
         let mut lines = grid.lines();
-        let mut text = format!("{}\n", lines.next().unwrap_or_default().trim_end());
+        let headings = lines.next().filter(|_| shows_headings());
+        let mut text = headings.map_or_else(String::new, |line| format!("{}\n", line.trim_end()));
         for (index, (line, row)) in lines.zip(&self.rows).enumerate() {
             _ = writeln!(text, "{}", paint(index, line.trim_end()));
             let below = labelled(row, Position::Below);

@@ -141,6 +141,7 @@ fn saved_snapshot_is_restored_unchanged() {
 
     assert_eq!(outcome.code, 0, "{}", outcome.stderr);
     assert!(outcome.stdout.contains("3 objects would change"), "{}", outcome.stdout);
+    assert!(outcome.stdout.contains("+ bridges/db"), "{}", outcome.stdout);
     let requests = daemon.requests().concat();
     assert!(requests.contains("the replicated state") && requests.contains("validate_only: true"));
 }
@@ -160,6 +161,9 @@ fn truncated_snapshot_is_not_saved_and_invalid_file_is_not_restored() {
     let outcome = daemon.run(&["cluster", "restore", &short]);
     assert_eq!(outcome.code, 5);
     assert!(outcome.stderr.contains("not a snapshot"), "{}", outcome.stderr);
+    let export = daemon.file("export", crate::canned::SITE).display().to_string();
+    let outcome = daemon.run(&["cluster", "restore", &export]);
+    assert!(outcome.code == 5 && outcome.stderr.contains("apply --prune"), "{}", outcome.stderr);
     assert_eq!(daemon.run(&["cluster", "restore", "/nonexistent"]).code, 3);
 }
 

@@ -16,6 +16,7 @@ mod cluster;
 mod errors;
 mod events;
 mod golden_files;
+mod habits;
 mod host;
 mod interfaces;
 mod offline;

@@ -425,7 +425,10 @@ impl GatewayCluster for Api {
             chunks.push(chunk);
         }
         self.record(&Request::new(chunks)).await?;
-        Ok(Response::new(RestoreResponse { revision: 58, differences: 3, notes: Vec::new() }))
+        let changes = canned_cluster::change(true, false).differences;
+        let answer =
+            RestoreResponse { revision: 58, differences: 3, changes, ..Default::default() };
+        Ok(Response::new(answer))
     }
 
     async fn hash_state(&self, request: Request<HashStateRequest>) -> Answer<HashStateResponse> {

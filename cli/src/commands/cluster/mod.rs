@@ -2,6 +2,7 @@
 
 mod ca;
 mod members;
+mod restore;
 mod secrets;
 mod state;
 
@@ -39,8 +40,8 @@ pub(super) async fn run<W: Write>(
             ca::rotate(client, step.to_api(), out).await
         }
         Cluster::Snapshot { file } => state::snapshot(client, &file, out).await,
-        Cluster::Restore { file, dry_run, force } => {
-            state::restore(client, &file, dry_run, force, out).await
+        Cluster::Restore { file, dry_run, force, yes } => {
+            restore::run(client, &file, restore::Options { dry_run, force, yes }, out).await
         }
         Cluster::Hash => state::hash(client, out).await,
     }

@@ -199,7 +199,9 @@ impl Watch<'_> {
         if self.widths.is_empty() {
             self.widths = vec![0; columns.len()];
             self.widths[0] = "MODIFIED".len();
-            rows.push(columns.iter().copied().map(str::to_owned).collect());
+            if crate::output::shows_headings() {
+                rows.push(columns.iter().copied().map(str::to_owned).collect());
+            }
         }
         for Change { r#type, revision, resource } in changes {
             let name = short(&resource.name).to_owned();

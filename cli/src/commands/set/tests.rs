@@ -11,7 +11,7 @@ fn object(document: &str) -> Object {
 fn set(current: &Object, arguments: &[&str]) -> Result<Object, Failure> {
     let assignments = arguments.iter().map(|text| Assignment::parse(text));
     let assignments = assignments.collect::<Result<Vec<_>, _>>()?;
-    let assignments = resolve_relative(current, assignments)?;
+    let assignments = resolve_relative(&Topology::default(), current, assignments)?;
     let changed = assign(current, &assignments)?;
     let paths = update_mask(&assignments, current, &changed);
     let merged = resource::merge(&current.into(), &(&changed).into(), &paths).unwrap();
@@ -102,11 +102,60 @@ fn relative_assignments_add_and_remove_allowed_vlans() {
         ("[10]", &["allowed+=20-30", "allowed-=21-30,99"][..], "[10, 20]"),
         ("[10]", &["allowed-=10"], "[]"),
         ("null", &["allowed=1-4094", "allowed-=1"], "[2-4094]"),
+        ("null", &["allowed-=20"], "[1-19, 21-4094]"),
+        ("null", &["allowed+=5"], "null"),
     ] {
         assert_eq!(set(&trunk(from), typed).unwrap(), trunk(to));
     }
-    let failure = set(&trunk("null"), &["allowed+=5"]).unwrap_err();
-    assert!(failure.to_string().contains("allows every linked VLAN"), "{failure}");
+}
+
+const LINKED: &str = "\
+hosts: [{name: h, underlay: [{interface: e, vlan: 40, addresses: 192.0.2.1/24}]}]
+gatewayBridges: [{name: gw}]
+trunks: [{name: t, gatewayBridge: gw, host: h, interface: e}]
+bridges: [{name: a}, {name: b}]
+vlanLinks:
+- {gatewayBridge: gw, vid: 10, bridge: a, labels: {x: y}}
+- {gatewayBridge: gw, vid: 20, bridge: b}
+- {gatewayBridge: gw, vid: 21, bridge: b, join: true}";
+
+#[test]
+fn first_removal_from_a_trunk_admits_no_underlay_or_transit_vlan() {
+    for (gateway, expected) in
+        [("{name: gw}", "1-19,21-39,41-4094"), ("{name: gw, transit: true}", "10,21")]
+    {
+        let site = site::parse_objects("test", &LINKED.replace("{name: gw}", gateway)).unwrap();
+        let trunk = Object::Trunk(site.trunks.get("t").unwrap().clone());
+        let typed = vec![Assignment::parse("allowed-=20").unwrap()];
+
+        let resolved = resolve_relative(&site, &trunk, typed).unwrap();
+
+        assert_eq!(resolved[0].text(), Some(expected));
+    }
+}
+
+#[test]
+fn keys_of_a_vlan_go_to_its_link_or_its_bridge() {
+    let site = site::parse_objects("test", LINKED).unwrap();
+    let planned = |list, selector: Option<&str>, typed: &str| {
+        let selector: Option<Selector> = selector.map(|text| text.parse().unwrap());
+        let texts: Vec<String> = typed.split(' ').map(str::to_owned).collect();
+        let line = |update: &Update| {
+            let keys: Vec<_> = update.assignments.iter().map(Assignment::key).collect();
+            format!("{} {}", update.current.reference(), keys.join(","))
+        };
+        let updates = vlans::updates(&site, list, selector.as_ref(), &texts).ok()?;
+        Some(updates.iter().map(line).collect::<Vec<_>>().join("; "))
+    };
+
+    assert_eq!(planned(Some("10-20"), None, "vni={vid}").unwrap(), "bridges/a vni; bridges/b vni");
+    assert_eq!(
+        planned(None, Some("x"), "join=true description=d").unwrap(),
+        "bridges/a description; vlanLinks/gw/10 join,description"
+    );
+    assert_eq!(planned(Some("20-21"), None, "vni=7").unwrap(), "bridges/b vni");
+    assert_eq!(planned(Some("20-21"), None, "vni={vid}"), None);
+    assert_eq!(planned(None, None, "vni=7"), None);
 }
 
 #[test]

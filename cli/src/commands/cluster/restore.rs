@@ -1,0 +1,125 @@
+//! `sluice cluster restore`: replaces the site with that of a snapshot file.
+
+use std::io::Write;
+use std::path::Path;
+
+use bridge_model::topology::Topology;
+use bridge_model::{site, text};
+use proto::limits::SNAPSHOT_BYTES;
+use proto::v1::{RestoreResponse, SnapshotChunk};
+use tokio_stream::StreamExt as _;
+
+use super::super::apply::differences_text;
+use super::super::confirm::{confirm, is_interactive};
+use super::super::{DOCUMENT_BYTES_MAX, request};
+use super::state::DIGEST_BYTES;
+use crate::client::Client;
+use crate::exit::Exit;
+use crate::failure::Failure;
+use crate::output::{Output, Progress, Report, byte_size};
+
+/// Size of one chunk of an uploaded snapshot.
+const CHUNK_BYTES: usize = 256 << 10;
+
+/// The flags of the command.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Options {
+    pub(super) dry_run: bool,
+    pub(super) force: bool,
+    pub(super) yes: bool,
+}
+
+/// Restores the site. On a terminal, shows the plan and asks first.
+pub(super) async fn run<W: Write>(
+    client: &Client,
+    file: &Path,
+    options: Options,
+    out: &mut Output<W>,
+) -> Result<Exit, Failure> {
+    let content = read(file)?;
+    let task = format!("restore {}", file.display());
+    let mut shown = String::new();
+    if !options.dry_run && !options.yes && out.format.is_text() && is_interactive() {
+        let plan = send(client, &task, &content, Options { dry_run: true, ..options }).await?;
+        if plan.differences > 0 {
+            shown = differences_text(&plan.changes, &[], out.colour);
+            out.raw(&differences_text(&plan.changes, &plan.notes, out.colour))?;
+            confirm(&format!("This changes {}. Restore it?", objects(&plan)))?;
+        }
+    }
+    let answer = send(client, &task, &content, options).await?;
+    // List the differences again only if the site has changed since the plan.
+    let is_shown = !shown.is_empty() && shown == differences_text(&answer.changes, &[], out.colour);
+    let list = if is_shown {
+        String::new()
+    } else {
+        differences_text(&answer.changes, &answer.notes, out.colour)
+    };
+    let (revision, objects) = (answer.revision, objects(&answer));
+    let text = if options.dry_run {
+        format!("{list}{objects} would change; nothing was changed (--dry-run)\n")
+    } else {
+        format!("{list}restored   revision {revision}   {objects} changed\n")
+    };
+    out.report(&Report { value: &answer, names: vec![revision.to_string()], text })?;
+    Ok(Exit::Ok)
+}
+
+fn objects(answer: &RestoreResponse) -> String {
+    format!("{} {}", answer.differences, if answer.differences == 1 { "object" } else { "objects" })
+}
+
+/// Reads a snapshot file, which ends with its digest.
+fn read(file: &Path) -> Result<Vec<u8>, Failure> {
+    let name = file.display();
+    let refuse = |why: &str| Failure::Site(format!("{name} is not a snapshot: {why}"));
+    let limit = SNAPSHOT_BYTES as u64;
+    if std::fs::metadata(file).is_ok_and(|data| data.len() > limit + DIGEST_BYTES as u64) {
+        return Err(refuse(&format!("it is longer than {}", byte_size(limit))));
+    }
+    let content =
+        std::fs::read(file).map_err(|source| Failure::Read { path: file.to_owned(), source })?;
+    if is_site_document(&content) {
+        return Err(refuse(&format!(
+            "it is a site document, as `sluice export` prints\n  \
+             restore it with `sluice apply --prune -f {name}`; add --dry-run to see the plan first"
+        )));
+    }
+    if content.len() < DIGEST_BYTES {
+        return Err(refuse("it is too short"));
+    }
+    Ok(content)
+}
+
+fn is_site_document(content: &[u8]) -> bool {
+    let has_objects =
+        |text: String| site::parse_objects("file", &text).is_ok_and(|it| it != Topology::default());
+    content.len() as u64 <= DOCUMENT_BYTES_MAX && text::decode(content).is_ok_and(has_objects)
+}
+
+async fn send(
+    client: &Client,
+    task: &str,
+    content: &[u8],
+    options: Options,
+) -> Result<RestoreResponse, Failure> {
+    let (data, digest) = content.split_at(content.len().saturating_sub(DIGEST_BYTES));
+    let mut chunks: Vec<SnapshotChunk> = data
+        .chunks(CHUNK_BYTES)
+        .map(|data| SnapshotChunk { data: data.to_vec().into(), ..SnapshotChunk::default() })
+        .collect();
+    chunks.push(SnapshotChunk {
+        sha256: digest.to_vec().into(),
+        validate_only: options.dry_run,
+        force: options.force,
+        ..SnapshotChunk::default()
+    });
+    let mut service = client.cluster();
+    let progress = Progress::start(task);
+    let sent = progress.transfer(data.len());
+    let chunks = tokio_stream::iter(chunks).map(move |chunk| {
+        sent(chunk.data.len());
+        chunk
+    });
+    client.call(task, service.restore(request::with_long_answer(chunks))).await
+}
