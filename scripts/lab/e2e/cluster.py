@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from ..netns import PATIENCE, wait_until
 from ..netns import run as run_command
+from . import safety_net
 from .trio import NAMES, WITNESS, Trio
 
 BRIDGE = "bridges:\n  - {name: %s}\n"
@@ -25,6 +26,7 @@ def run(report):
         _conflicts(report, trio)
         _same_request(report, trio)
         _author(report, trio)
+        safety_net.check_changes(report, trio)
         _trial(report, trio)
         report.title("A cluster: members that die")
         _everyone_restarts(report, trio)
@@ -173,6 +175,7 @@ def _trial(report, trio):
                  undone, other.cli("history", check=False).stdout)
     causes = [entry.get("cause") for entry in _revisions(other)]
     report.check("and history says that it was not confirmed", "CAUSE_EXPIRED" in causes, causes)
+    safety_net.check_dead_host(report, other, leader.name)
     leader.restart(seconds=60)
     trio.settle()
 
