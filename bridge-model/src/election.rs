@@ -3,16 +3,28 @@
 
 use std::cmp::Reverse;
 
+use crate::topology::TrunkPort;
 use crate::types::{MacAddr, Name, VlanId};
 
-/// Returns the candidate with the highest weight for `vid` (rendezvous hashing), so removing a candidate moves only its
-/// own VLANs. Ties, which are rare with a 64-bit hash, go to the smaller name.
+/// Returns a candidate's rank in the election for `vid`; the highest wins. A preferred candidate comes first, and then
+/// the highest weight (rendezvous hashing), so removing a candidate moves only its own VLANs. Ties, which are rare with
+/// a 64-bit hash, go to the smaller name.
+pub fn rank(vid: VlanId, name: &Name, is_preferred: bool) -> (bool, u64, Reverse<&Name>) {
+    (is_preferred, weight(vid.get().to_be_bytes(), name), Reverse(name))
+}
+
+/// Returns the name of the trunk with the highest [`rank`] for `vid`.
+pub fn trunk<'a>(vid: VlanId, trunks: impl IntoIterator<Item = &'a TrunkPort>) -> Option<&'a Name> {
+    let ranks = trunks.into_iter().map(|one| rank(vid, &one.name, one.preferred.contains(vid)));
+    ranks.max().map(|(_, _, Reverse(name))| name)
+}
+
+/// Returns the candidate with the highest [`rank`] for `vid`, if none is preferred.
 pub fn forwarder<'a>(
     vid: VlanId,
     candidates: impl IntoIterator<Item = &'a Name>,
 ) -> Option<&'a Name> {
-    let key = vid.get().to_be_bytes();
-    candidates.into_iter().max_by_key(|name| (weight(key, name), Reverse(*name)))
+    candidates.into_iter().max_by_key(|&name| rank(vid, name, false))
 }
 
 /// Elects the forwarding host of a gateway bridge in mode `stp-transparent`, from (host, number of VLANs carried)
@@ -62,6 +74,18 @@ mod tests {
             counts[names.iter().position(|name| name == chosen).unwrap()] += 1;
         }
         assert!(counts.iter().all(|count| (850..1200).contains(count)), "{counts:?}");
+    }
+
+    #[test]
+    fn preferred_trunk_wins_its_vids_and_no_others() {
+        let names = ["t0", "t1"].map(|name| name.parse::<Name>().unwrap());
+        let mut trunks =
+            names.clone().map(|name| TrunkPort::new(name, "gw".parse().unwrap(), None));
+        trunks[1].preferred = VlanId::all().take(100).collect();
+        for vid in VlanId::all() {
+            let expected = if vid.get() <= 100 { Some(&names[1]) } else { forwarder(vid, &names) };
+            assert_eq!(trunk(vid, &trunks), expected, "{vid}");
+        }
     }
 
     #[test]

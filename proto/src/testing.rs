@@ -192,7 +192,13 @@ fn trunk() -> impl Strategy<Value = TrunkPort> {
         .prop_map(|(port, per_vlan)| StormControl { port, per_vlan });
     let egress =
         select(&[None, None, Some(NativeEgress::Tagged), Some(NativeEgress::Untagged)][..]);
-    let of_vlans = (option::of(vlan_set()), option::of(vid()), egress, tpid);
+    let of_vlans = (
+        option::of(vlan_set()),
+        option::weighted(0.2, vlan_set()),
+        option::of(vid()),
+        egress,
+        tpid,
+    );
     let guards = any::<[bool; 4]>();
     let limits = ((mac_limit(), mac_policy()), storm, guards);
     (name(), name(), attachment, of_vlans, admin(), limits, mirror()).prop_map(
@@ -200,7 +206,7 @@ fn trunk() -> impl Strategy<Value = TrunkPort> {
             name,
             gateway_bridge,
             attachment,
-            (allowed, native, native_egress, tpid),
+            (allowed, preferred, native, native_egress, tpid),
             admin,
             ((mac_limit, mac_policy), storm_control, [bpdu_guard, root_guard, loop_probes, lldp]),
             mirror,
@@ -209,6 +215,7 @@ fn trunk() -> impl Strategy<Value = TrunkPort> {
             gateway_bridge,
             attachment,
             allowed,
+            preferred: preferred.unwrap_or_default(),
             native,
             native_egress,
             tpid,

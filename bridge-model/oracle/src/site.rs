@@ -183,9 +183,10 @@ impl Site {
         let mut carriers = bound.iter().filter(|(_, trunk)| self.carries(trunk, key.vid));
         match gateway.mode {
             RedundancyMode::Mlag => {
-                let hosts = carriers.clone().map(|(host, _)| *host);
-                let elected = election::forwarder(key.vid, hosts)?;
-                carriers.map(|(host, _)| *host).find(|host| *host == elected)
+                let elected = carriers.max_by_key(|&&(host, trunk)| {
+                    election::rank(key.vid, host, trunk.preferred.contains(key.vid))
+                });
+                elected.map(|(host, _)| *host)
             }
             RedundancyMode::StpTransparent => {
                 let vlans_of = |host: &Name| {
@@ -199,8 +200,7 @@ impl Site {
                 carriers.map(|(host, _)| *host).find(|host| *host == elected)
             }
             RedundancyMode::Lease => {
-                let names = carriers.clone().map(|(_, trunk)| &trunk.name);
-                let elected = election::forwarder(key.vid, names)?;
+                let elected = election::trunk(key.vid, carriers.clone().map(|(_, trunk)| *trunk))?;
                 carriers.find(|(_, trunk)| trunk.name == *elected).map(|(host, _)| *host)
             }
         }
@@ -217,8 +217,7 @@ impl Site {
         match gateway.mode {
             RedundancyMode::StpTransparent | RedundancyMode::Mlag => carriers,
             RedundancyMode::Lease => {
-                let one = election::forwarder(vid, carriers.iter().map(|trunk| &trunk.name));
-                let one = one.cloned();
+                let one = election::trunk(vid, carriers.iter().copied()).cloned();
                 carriers.into_iter().filter(|trunk| Some(&trunk.name) == one.as_ref()).collect()
             }
         }

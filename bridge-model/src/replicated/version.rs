@@ -123,6 +123,7 @@ fn of_object(object: &Object) -> LogVersion {
         .max(of_mac_policy(object))
         .max(of_mirror(object))
         .max(of_rate_limit(object))
+        .max(of_preferred_vids(object))
 }
 
 /// Version 2 is needed for `nativeEgress` on a trunk and `dot1qTunnel` on a bridge.
@@ -206,6 +207,11 @@ fn of_rate_limit(object: &Object) -> LogVersion {
         _ => RateLimit::NONE,
     };
     if limit == RateLimit::NONE { LogVersion::V1 } else { LogVersion::V3 }
+}
+
+fn of_preferred_vids(object: &Object) -> LogVersion {
+    let is_newer = matches!(object.bare(), Object::Trunk(trunk) if !trunk.preferred.is_empty());
+    if is_newer { LogVersion::V3 } else { LogVersion::V1 }
 }
 
 fn of_flood_groups(object: &Object) -> LogVersion {

@@ -427,3 +427,9 @@ pub(crate) const VIDS: Format<VlanSet> = Format {
         Written::List(set.ranges().into_iter().map(range).collect())
     },
 };
+
+/// The VIDs that a trunk is preferred for. They are written like [`VIDS`], but `all` is the set of all VIDs.
+pub(crate) const PREFERRED_VIDS: Format<VlanSet> = Format {
+    read: |errors, node| Some((VIDS.read)(errors, node).unwrap_or_else(VlanSet::all)),
+    ..VIDS
+};

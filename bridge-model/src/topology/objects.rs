@@ -14,8 +14,8 @@ use crate::site::rate_limit::RATE_LIMIT;
 use crate::site::seed::SEED;
 use crate::site::storm::{ACCESS_STORM, STORM_DEFAULT, TRUNK_STORM, trunk_storm_keys};
 use crate::site::values::{
-    ADMIN, AGEING, BOOL, MODE, NAME, NATIVE_EGRESS, RESERVED, ReservedKeys, TPID, UNICAST_MAC, VID,
-    VIDS, VNI,
+    ADMIN, AGEING, BOOL, MODE, NAME, NATIVE_EGRESS, PREFERRED_VIDS, RESERVED, ReservedKeys, TPID,
+    UNICAST_MAC, VID, VIDS, VNI,
 };
 use crate::types::{IndividualMac, MacAddr, Name, Tpid, VlanId, Vni};
 
@@ -272,6 +272,10 @@ site_keys! {
         /// In transit, the default also has a native VLAN that leaves untagged.
         allowed: Option<VlanSet> = None => Key::optional("allowed", VIDS)
             .unset("every VID that has a VLAN link").api(&["allowed", "allowedNone"]);
+        /// The VIDs that it should forward rather than another trunk. New VLANs start on it, and
+        /// `sluice rebalance` moves the others there. A fail-over does not revert by itself.
+        preferred: VlanSet = VlanSet::default() => Key::new("preferred", PREFERRED_VIDS)
+            .unset("none").note("See [Preferred trunks](../redundancy/rebalance.md#preferred-trunks).");
         /// The VID that untagged frames belong to; without it they are dropped as untagged_on_trunk.
         native: Option<VlanId> = None => Key::optional("native", VID).api(&["nativeVid"])
             .note("`nativeEgress` says how its frames leave.");

@@ -72,6 +72,7 @@ impl From<&TrunkPort> for v1::Trunk {
             lag: text(lag),
             allowed: trunk.allowed.as_ref().map(ranges).unwrap_or_default(),
             allowed_none: trunk.allowed.as_ref().and_then(|set| set.is_empty().then_some(true)),
+            preferred: ranges(&trunk.preferred),
             native_vid: trunk.native.map(raw),
             native_egress: native_egress.into(),
             tpid: trunk.tpid.ether_type().into(),
@@ -253,6 +254,7 @@ pub fn trunk(path: &str, id: Name, trunk: &v1::Trunk) -> Read<TrunkPort> {
     Ok(TrunkPort {
         attachment: lag.map(Attachment::Lag).or(binding.map(Attachment::Interface)),
         allowed: (is_nothing || !allowed.is_empty()).then_some(allowed),
+        preferred: vids(&at("preferred"), &trunk.preferred)?,
         native: optional_vid(&at("native_vid"), trunk.native_vid)?,
         native_egress: native_egress(&at("native_egress"), trunk.native_egress)?,
         tpid,

@@ -26,6 +26,7 @@ struct Candidate<'a> {
     name: &'a Name,
     host: &'a Name,
     carried: VlanSet,
+    preferred: Option<&'a VlanSet>,
     is_passed_over: bool,
 }
 
@@ -86,12 +87,12 @@ fn is_up(topology: &Topology, trunk: &TrunkPort) -> bool {
 impl<'a> Elected<'a> {
     /// The host that forwards a VID of a gateway bridge.
     pub(super) fn forwarder(&self, gateway: &Name, vid: VlanId) -> Option<&'a Name> {
-        let mut carriers =
-            self.candidates.get(gateway)?.iter().filter(|one| one.carried.contains(vid));
-        let first = carriers.clone().filter(|one| !one.is_passed_over);
-        let winner = election::forwarder(vid, first.map(|one| one.name))
-            .or_else(|| election::forwarder(vid, carriers.clone().map(|one| one.name)))?;
-        carriers.rfind(|one| one.name == winner).map(|one| one.host)
+        let carriers = self.candidates.get(gateway)?.iter().filter(|one| one.carried.contains(vid));
+        let winner = carriers.max_by_key(|&one| {
+            let is_preferred = one.preferred.is_some_and(|vids| vids.contains(vid));
+            (!one.is_passed_over, election::rank(vid, one.name, is_preferred))
+        });
+        winner.map(|one| one.host)
     }
 
     /// The hosts that may be elected.
@@ -136,6 +137,7 @@ impl<'a> Elected<'a> {
             name: name(trunk, host),
             host,
             carried: topology.carried_vids(trunk),
+            preferred: Some(&trunk.preferred),
             is_passed_over: passed_over.contains(host),
         });
         self.candidates.insert(gateway, candidates.collect());
@@ -162,7 +164,7 @@ impl<'a> Elected<'a> {
         let unforwarded = union(by_host.values()).difference(&carried);
         let others = by_host.into_keys().cloned().collect();
         self.trees.insert(gateway, StpElection { host, others: Hosts(others), unforwarded });
-        self.candidates
-            .insert(gateway, vec![Candidate { name: host, host, carried, is_passed_over: false }]);
+        let only = Candidate { name: host, host, carried, preferred: None, is_passed_over: false };
+        self.candidates.insert(gateway, vec![only]);
     }
 }

@@ -300,8 +300,8 @@ impl<'a> Local<'a> {
                     let candidates = competitors
                         .iter()
                         .filter(|other| other.carried.contains(*vid))
-                        .map(|other| &other.trunk.name);
-                    election::forwarder(*vid, candidates) == Some(&local.trunk.name)
+                        .map(|other| other.trunk);
+                    election::trunk(*vid, candidates) == Some(&local.trunk.name)
                 }
                 RedundancyMode::StpTransparent | RedundancyMode::Mlag => true,
             };

@@ -178,7 +178,7 @@ fn describe_output_round_trips_through_set() {
         (
             "trunks",
             "name: t, gatewayBridge: gw",
-            "lag: b, allowed: [10, 20-30], native: 10, nativeEgress: untagged, tpid: 0x88a8, bpduGuard: true, rootGuard: true, \
+            "lag: b, allowed: [10, 20-30], preferred: [20-25], native: 10, nativeEgress: untagged, tpid: 0x88a8, bpduGuard: true, rootGuard: true, \
              stormControl: {broadcast: 500, multicast: unlimited, perVlan: {broadcast: 50}}",
         ),
         (

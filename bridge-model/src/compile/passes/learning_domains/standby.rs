@@ -86,7 +86,7 @@ fn takeover_trunks<'l, 'a>(local: &'l Local<'a>, key: &LinkKey) -> Vec<&'l Local
         trunk.is_usable && trunk.gateway.name == key.gateway_bridge && trunk.trunk.allows(key.vid)
     };
     let mut trunks: Vec<_> = local.trunks.iter().filter(is_eligible).collect();
-    let winner = election::forwarder(key.vid, trunks.iter().map(|trunk| &trunk.trunk.name));
+    let winner = election::trunk(key.vid, trunks.iter().map(|trunk| trunk.trunk));
     trunks.retain(|trunk| {
         let is_elected = match trunk.gateway.mode {
             RedundancyMode::Lease => winner == Some(&trunk.trunk.name),

@@ -87,28 +87,42 @@ impl Canonical {
         {
             *value = tpid.ether_type().into();
         }
+        if let Some(list) = trunk.get("preferred").and_then(vlan_list) {
+            let at = format!("{path}.preferred");
+            let preferred = match list.parse::<AllowedVlans>().map_err(|why| bad(&at, &why))? {
+                AllowedVlans::Linked => VlanSet::all(),
+                AllowedVlans::Only(set) => set,
+            };
+            trunk.insert("preferred".to_owned(), self.ranges(&preferred, &at)?);
+        }
         let Some(list) = trunk.get("allowed").and_then(vlan_list) else { return Ok(()) };
         let at = format!("{path}.allowed");
         let allowed = list.parse().map_err(|why| bad(&at, &why))?;
         let is_none = allowed == AllowedVlans::Only(VlanSet::default());
         let ranges = match allowed {
-            AllowedVlans::Linked => Vec::new(),
-            AllowedVlans::Only(set) => set.ranges(),
+            AllowedVlans::Linked => json!([]),
+            AllowedVlans::Only(set) => self.ranges(&set, &at)?,
         };
-        self.objects += ranges.len();
-        if self.objects > OBJECTS_MAX {
-            return Err(bad(&at, &too_many_objects()));
-        }
         // In the proto3 form an empty list means all VLANs, and `allowedNone` expresses no VLANs.
         let given = trunk.remove("allowedNone").or_else(|| trunk.remove("allowed_none"));
         if given.is_some_and(|given| !given.is_null() && given != is_none) {
             return Err(bad(&at, &"it contradicts `allowedNone`: leave that out"));
         }
         trunk.insert("allowedNone".to_owned(), is_none.into());
+        trunk.insert("allowed".to_owned(), ranges);
+        Ok(())
+    }
+
+    /// Converts VIDs to proto3's list of ranges, each of which counts as an object.
+    fn ranges(&mut self, vids: &VlanSet, path: &str) -> Result<Value, BadField> {
+        let ranges = vids.ranges();
+        self.objects += ranges.len();
+        if self.objects > OBJECTS_MAX {
+            return Err(bad(path, &too_many_objects()));
+        }
         let ranges =
             ranges.iter().map(|(first, last)| json!({ "first": first.get(), "last": last.get() }));
-        trunk.insert("allowed".to_owned(), ranges.collect());
-        Ok(())
+        Ok(ranges.collect())
     }
 }
 
