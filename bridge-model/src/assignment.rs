@@ -225,6 +225,11 @@ impl Assignment {
         self.segments.values().flat_map(DfTable::pairs).any(|pair| pair.designated == member)
     }
 
+    /// The index by which heartbeats name the segment of a gateway bridge.
+    pub fn segment_index(&self, gateway: &Name) -> Option<u16> {
+        self.segments.keys().position(|name| name == gateway)?.try_into().ok()
+    }
+
     /// Whether this incarnation of `member` may act in this generation.
     pub fn admits(&self, member: NodeId, incarnation: Incarnation) -> bool {
         self.members.get(&member) == Some(&incarnation)

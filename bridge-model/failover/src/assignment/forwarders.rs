@@ -21,6 +21,23 @@ pub struct Candidate {
     pub host: NodeId,
     /// The VIDs that the trunk carries.
     pub vids: VlanSet,
+    /// The VIDs that the trunk is preferred for.
+    pub preferred: VlanSet,
+}
+
+/// Picks the candidate for a VID: a preferred one if there is any, and otherwise by rendezvous hashing.
+pub(super) fn elect<'a>(
+    vid: VlanId,
+    candidates: impl Iterator<Item = &'a Candidate>,
+) -> Option<&'a Candidate> {
+    candidates.max_by_key(|&one| election::rank(vid, &one.trunk, one.preferred.contains(vid)))
+}
+
+/// Whether a host may be given a new DF or backup role. `index` is the segment's position in the current assignment, if
+/// it has one.
+pub(super) fn is_eligible(view: &PeerView, index: Option<u16>) -> bool {
+    let is_ready = view.flags.ready && !view.flags.draining;
+    view.is_steady && is_ready && !index.is_some_and(|index| view.unusable.contains(&index))
 }
 
 /// Inputs for the next assignment: the configuration and the observed state of the members.
@@ -61,8 +78,7 @@ pub fn propose(
     let is_any_detached = wanted.view.values().any(PeerView::is_detached);
     for (name, candidates) in &wanted.segments {
         // Segment indices refer to the current assignment.
-        let index = old.segments.keys().position(|other| other == name);
-        let index = index.and_then(|index| u16::try_from(index).ok());
+        let index = old.segment_index(name);
         let segment = Segment::new(wanted, (&old, &members), index, candidates);
         segments.insert(name.clone(), DfTable::new(segment.lines(old.segments.get(name)))?);
         if is_any_detached {
@@ -198,17 +214,13 @@ impl<'a> Segment<'a> {
                 let gave_up = view.claimed == old.generation && lost(&view.given_up);
                 lost(&view.unusable) || gave_up
             });
-            let is_able = |view: &PeerView| {
-                let is_ready = view.flags.ready && !view.flags.draining;
-                view.is_steady && is_ready && !lost(&view.unusable)
-            };
             let is_same_run = members.get(&host) == old.members.get(&host);
             let works = is_same_run && !is_hindered && !wanted.fenced.contains(&host);
             Contender {
                 candidate,
                 works,
                 keeps: works && !view.is_some_and(|view| view.flags.draining),
-                is_eligible: view.is_some_and(is_able),
+                is_eligible: view.is_some_and(|view| is_eligible(view, index)),
                 is_detached: view.is_some_and(PeerView::is_detached),
             }
         };
@@ -264,13 +276,10 @@ impl<'a> Segment<'a> {
         self.0.iter().filter(move |one| one.candidate.vids.contains(vid))
     }
 
-    /// Picks a host by rendezvous hashing over the trunks of eligible hosts.
+    /// Picks an eligible host other than `but`.
     fn elect(&self, vid: VlanId, but: Option<NodeId>) -> Option<NodeId> {
-        let able = || {
-            let others = self.carriers(vid).filter(|one| Some(one.candidate.host) != but);
-            others.filter(|one| one.is_eligible).map(|one| one.candidate)
-        };
-        let winner = election::forwarder(vid, able().map(|one| &one.trunk))?;
-        able().find(|one| one.trunk == *winner).map(|one| one.host)
+        let others = self.carriers(vid).filter(|one| Some(one.candidate.host) != but);
+        let able = others.filter(|one| one.is_eligible).map(|one| one.candidate);
+        elect(vid, able).map(|one| one.host)
     }
 }

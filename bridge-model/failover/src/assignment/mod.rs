@@ -2,6 +2,7 @@
 
 mod forwarders;
 mod next;
+mod unlinked;
 
 pub use forwarders::{Candidate, Inputs, final_assignment, propose};
-pub(crate) use next::next_assignment;
+pub(crate) use next::{next_assignment, segments};

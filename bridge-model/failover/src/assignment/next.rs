@@ -8,7 +8,7 @@ use bridge_model::replicated::{MemberRole, NodeId, Replicated};
 use bridge_model::topology::{TrunkPort, VlanSet};
 use bridge_model::types::{Name, VlanId};
 
-use super::{Candidate, Inputs, final_assignment, propose};
+use super::{Candidate, Inputs, final_assignment, propose, unlinked};
 use crate::member::Overview;
 
 /// Returns the assignment that should replace the current one, given the site and the members' observed state.
@@ -16,15 +16,27 @@ pub(crate) fn next_assignment(
     state: &Replicated,
     overview: &Overview,
 ) -> Result<Option<Assignment>, TooManyPairs> {
+    let old = state.assignments.as_deref().map(Assignments::current);
+    let wanted = inputs(state, overview, arbiters(state, overview, old));
+    let needed = needed_assignment(state, &wanted)?;
+    Ok(match old {
+        Some(old) => unlinked::place(&state.topology, &wanted, old, needed),
+        None => needed,
+    })
+}
+
+/// Returns the assignment that a change of the members, trunks or timers calls for. It moves no VID without need.
+fn needed_assignment(
+    state: &Replicated,
+    wanted: &Inputs,
+) -> Result<Option<Assignment>, TooManyPairs> {
     let present = state.assignments.as_deref();
     let old = present.map(Assignments::current);
-    let arbiters = arbiters(state, overview, old);
     let has_arbiters = old.is_some_and(Assignment::has_arbiters);
-    let wanted = inputs(state, overview, arbiters);
     if wanted.arbiters.iter().next().is_none() {
         return present
             .filter(|_| has_arbiters)
-            .map(|present| last_assignment(state, present, &wanted))
+            .map(|present| last_assignment(state, present, wanted))
             .transpose();
     }
     let hosts: BTreeSet<NodeId> =
@@ -46,7 +58,7 @@ pub(crate) fn next_assignment(
     if is_second && !hosts.iter().copied().all(has_it) {
         return Ok(None);
     }
-    let Some(next) = propose(present, &wanted)? else { return Ok(None) };
+    let Some(next) = propose(present, wanted)? else { return Ok(None) };
     // When leases begin, the statically elected DF keeps its VIDs: under the first assignment it forwards without a
     // lease.
     let passed_over = old.map(|old| old.passed_over.clone()).unwrap_or_default();
@@ -150,7 +162,7 @@ fn arbiters(state: &Replicated, overview: &Overview, old: Option<&Assignment>) -
 
 /// Returns the trunks that could forward, by gateway bridge. A trunk without an allowed list takes every VID, linked or
 /// not, so that a new VLAN link needs no new assignment.
-fn segments(state: &Replicated) -> BTreeMap<Name, Vec<Candidate>> {
+pub(crate) fn segments(state: &Replicated) -> BTreeMap<Name, Vec<Candidate>> {
     let site = &state.topology;
     let mut segments: BTreeMap<Name, Vec<Candidate>> = BTreeMap::new();
     for gateway in site.gateway_bridges.values().filter(|gateway| gateway.admin.is_up()) {
@@ -185,8 +197,9 @@ fn candidates(state: &Replicated, trunk: &TrunkPort) -> Vec<Candidate> {
         let member = state.members.by_name(host)?;
         let is_able = trunk.admin.is_up() && member.role == MemberRole::Gateway;
         let name = if is_shared { host } else { &trunk.name };
-        let vids = trunk.allowed.clone().unwrap_or_else(|| VlanId::all().collect());
-        is_able.then(|| Candidate { trunk: name.clone(), host: member.id, vids })
+        let vids = trunk.allowed.clone().unwrap_or_else(VlanSet::all);
+        let preferred = trunk.preferred.clone();
+        is_able.then(|| Candidate { trunk: name.clone(), host: member.id, vids, preferred })
     };
     hosts.into_iter().filter_map(able).collect()
 }
@@ -435,7 +448,7 @@ trunks:
     #[test]
     fn drain_moves_shared_vlans_and_forced_drain_releases_the_rest() {
         let mut state = state(&TRIO);
-        let mut site = Topology::clone(&state.topology);
+        let mut site = Topology::clone(&linked());
         let only = |vids: &[u16]| {
             Some(vids.iter().map(|vid| VlanId::new(*vid).unwrap()).collect::<VlanSet>())
         };

@@ -264,6 +264,7 @@ impl Gateway {
             Event::Workers { host, have_emptied_queues } => {
                 let Some(since) = self.waiting_since else { return Vec::new() };
                 let waited = now.saturating_sub(since);
+                self.switchover.take_if(|switchover| !switchover.has_links(host.topology));
                 if (have_emptied_queues || waited >= self.timing().empty_queues())
                     && self.may_compile(now, host.view.leases.as_ref(), waited)
                 {
@@ -421,13 +422,16 @@ impl Gateway {
         let is_last = self.assignments.is_some() && !self.has_arbiters();
         self.static_from = is_last.then_some(now + wait);
         if before != self.generation() {
+            // The workers relay for an unfinished switchover until they get the next tables.
+            let is_still_disturbed = self.switchover.is_some() && self.is_switchover_disturbed;
             // A host that has just started has missed the switchover.
             self.switchover = before.and_then(|_| self.begin_switchover(now));
             self.fenced.clear();
             self.had_lost_leases = have_leases_expired;
             if self.switchover.is_some() {
                 // A restart takes the trunk down, even if it is too quick to get the host fenced.
-                self.is_switchover_disturbed = self.has_participant_failed() || !has_forwarded;
+                self.is_switchover_disturbed =
+                    is_still_disturbed || self.has_participant_failed() || !has_forwarded;
             }
         }
     }

@@ -14,6 +14,7 @@ use std::time::Duration;
 use bridge_model::assignment::{DfPair, Generation, VlanGroup, VlanGroupId};
 use bridge_model::compile::Leases;
 use bridge_model::replicated::NodeId;
+use bridge_model::topology::Topology;
 
 use super::{Action, Gateway};
 use crate::lease::Readiness;
@@ -31,6 +32,13 @@ pub(super) struct Switchover {
     pub(super) end: Duration,
     /// When all new forwarders were first known to keep copies of BUM frames.
     copying_since: Option<Duration>,
+}
+
+impl Switchover {
+    /// Whether any VID that moves has a VLAN link. The others carry no frames, so no host need wait for them.
+    pub(super) fn has_links(&self, site: &Topology) -> bool {
+        self.vids.iter().any(|(gateway, vids)| site.index().link_count(gateway, vids) > 0)
+    }
 }
 
 /// The state of a shutdown in progress.
