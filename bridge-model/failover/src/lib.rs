@@ -18,7 +18,8 @@
 //!
 //! [`probing::Prober`] finds trunks that have carrier and pass nothing, [`switchover::Relay`] handles single frames
 //! during a switchover, [`spof`] finds single points of failure, [`coverage`] finds VLANs with no forwarder or with two,
-//! [`readiness`] says whether frames pass on a VLAN link, and [`Timing`] holds the timers.
+//! [`readiness`] says whether frames pass on a VLAN link, [`rebalance`] spreads the VLANs on request,
+//! and [`Timing`] holds the timers.
 //!
 //! **Architecture invariant:** no I/O, clock, thread, random number or `unsafe`.
 #![forbid(unsafe_code)]
@@ -35,6 +36,7 @@ pub mod member;
 pub mod paths;
 pub mod probing;
 pub mod readiness;
+pub mod rebalance;
 pub mod spof;
 pub mod switchover;
 mod timing;

@@ -297,6 +297,12 @@ impl Timing {
         ms(500) + self.slack * 2
     }
 
+    /// How long a rebalance waits for its next step to become possible. This outlasts an election and the return of a
+    /// restarted gateway.
+    pub fn rebalance_timeout(&self) -> Duration {
+        ms(10_000) + self.steady * 2 + self.slack * 2
+    }
+
     /// How long SIGTERM waits for the switchover.
     pub fn stop_timeout(&self) -> Duration {
         ms(2000) + self.slack * 4

@@ -9,8 +9,14 @@ use crate::types::Name;
 /// Maximum number of bridges that a warning names.
 const LISTED_MAX: usize = 3;
 
-/// Returns a warning, with its remedy, if moving the VLANs of `host` to another gateway loses frames.
+/// Returns a warning, with its remedy, if a drain of `host` loses frames.
 pub fn warning(site: &Topology, host: &Name) -> Option<String> {
+    switchover_warning(site, host, &format!("a drain of {host}"))
+}
+
+/// Returns a warning, with its remedy, if moving VLANs of `host` to another gateway loses frames. `operation` is the
+/// subject of the sentence.
+pub fn switchover_warning(site: &Topology, host: &Name, operation: &str) -> Option<String> {
     let is_controlled =
         |zone: &&TunnelZone| zone.control_plane != ControlPlane::None && zone.hosts.contains(host);
     let zone = site.tunnel_zones.values().find(is_controlled)?;
@@ -18,7 +24,7 @@ pub fn warning(site: &Topology, host: &Name) -> Option<String> {
         let bridges = bridges_without_vni(site, host);
         return (!bridges.is_empty()).then(|| {
             format!(
-                "a drain of {host} interrupts the bridges whose VNI OVN chooses ({}) while their VLANs move; \
+                "{operation} interrupts the bridges whose VNI OVN chooses ({}) while their VLANs move; \
                  to lose no frame, pin the VNI in OVN and set it as the bridge's `vni`",
                 abridge(bridges, LISTED_MAX)
             )
@@ -26,7 +32,7 @@ pub fn warning(site: &Topology, host: &Name) -> Option<String> {
     }
     site.hosts.get(host)?.anycast_vtep.is_none().then(|| {
         format!(
-            "a drain of {host} loses the unicast frames that VTEPs of zone {} send to it until they learn of \
+            "{operation} loses the unicast frames that VTEPs of zone {} send to it until they learn of \
              the new forwarder; to lose no frame, give the gateways one `anycastVtep`",
             zone.name
         )

@@ -68,6 +68,20 @@ impl Coverage {
         hosts.map(|(host, _)| host).collect()
     }
 
+    /// Counts the VLANs in `vids` that are in service, and that `host` is not known to forward.
+    pub fn not_forwarded_by(
+        &self,
+        site: &Topology,
+        host: &Name,
+        (gateway, vids): (&Name, &VlanSet),
+    ) -> usize {
+        let mut missing: Vids = [(gateway.clone(), vids.clone())].into();
+        if let Some(forwarded) = self.evidence.forwarding.get(host) {
+            missing = vids::without(&missing, forwarded);
+        }
+        in_service(site, &missing).values().map(VlanSet::len).sum()
+    }
+
     /// The VLANs in `vids` that no host is known to forward.
     pub fn without_forwarded(&self, gateway: &Name, vids: &VlanSet) -> VlanSet {
         let forwarded =

@@ -3,11 +3,11 @@
 use crate::cluster::ORIGINAL;
 use crate::faults::{Class, Expectation, Kind, SILENT};
 use crate::forwarders::Move;
-use crate::silence;
 use crate::site::{self, Layout};
 use crate::support::MS;
 use crate::traffic::{self, BROADCAST, FABRIC, SERVER, Sent};
 use crate::world::World;
+use crate::{rebalance, silence};
 
 pub(crate) type Verdict = Result<(), String>;
 
@@ -19,7 +19,7 @@ pub(crate) fn no_two_hosts_forward_one_vlan(world: &World) -> Verdict {
         .map_or(Ok(()), |overlap| Err(format!("two forwarders: {overlap}")))
 }
 
-fn describe(Sent { frame, at, copies }: &Sent) -> String {
+pub(crate) fn describe(Sent { frame, at, copies }: &Sent) -> String {
     format!("{frame:?}, sent at {} ms, arrived {copies:?}", at / MS)
 }
 
@@ -32,7 +32,7 @@ pub(crate) fn no_frame_arrives_twice(world: &World) -> Verdict {
     doubled.map_or(Ok(()), |sent| Err(format!("duplicate: {}", describe(sent))))
 }
 
-fn has_arrived(world: &World, Sent { frame, copies, .. }: &Sent) -> bool {
+pub(crate) fn has_arrived(world: &World, Sent { frame, copies, .. }: &Sent) -> bool {
     if frame.destination == BROADCAST {
         world.plan.vm_locations().chain([FABRIC]).all(|location| copies[location] > 0)
     } else {
@@ -202,6 +202,9 @@ pub(crate) fn check_run(world: &mut World) -> Verdict {
         no_frame_is_lost(world)?;
     }
     no_frame_arrives_twice(world)?;
+    if world.plan.class == Class::Rebalance {
+        rebalance::vlans_are_spread_without_loss(world)?;
+    }
     if let Some(outage) = &world.forwarders.outage {
         return Err(format!("slow: {outage}"));
     }

@@ -97,6 +97,8 @@ classes! {
     cluster_survives_controller_loss_with_any_other_fault: ControllerAndOther,
     force_drained_host_does_not_forward_its_old_vlans_after_restart: Vacancy,
     two_drains_in_a_row_duplicate_nothing: TwoDrains,
+    r7_rebalance_spreads_the_vlans_and_loses_and_duplicates_nothing: Rebalance,
+    r7_cluster_survives_faults_during_a_rebalance: RebalanceAndOther,
     cluster_survives_any_two_faults: Two,
     cluster_survives_any_three_faults: Three,
     case_63_a_fail_over_waits_for_no_compile_on_any_host: WhileCompiling,

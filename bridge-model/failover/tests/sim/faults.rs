@@ -5,10 +5,10 @@ use std::time::Duration;
 use bridge_model::topology::Failover;
 use failover::Timing;
 
-use crate::lease_faults;
 use crate::scenarios::Script;
 use crate::site::{Arbitration, Bfd, EXTERNAL, Layout, VOTERS};
 use crate::support::{MS, Random};
+use crate::{lease_faults, rebalance};
 
 /// A kind of fault on one host. When the fault ends, the host is started, repaired or undrained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +38,8 @@ pub(crate) enum Kind {
     Drain,
     ForcedDrain,
     Undrain,
+    /// The operator runs `sluice rebalance` on the host.
+    Rebalance,
     Drill,
     TrunkDrill,
     /// The host's switch port keeps carrier but passes nothing.
@@ -132,7 +134,7 @@ pub(crate) const POWER_OFF: [Kind; 8] = [
     Kind::Refound,
 ];
 
-const KINDS: [Kind; 14] = [
+pub(crate) const KINDS: [Kind; 14] = [
     Crash,
     Stop,
     Pause,
@@ -254,6 +256,10 @@ pub(crate) enum Class {
     SilentUnderlayAndOther,
     /// The underlay is silent for both gateways, perhaps from the start or during a stall.
     EquallySilent,
+    /// A rebalance after drains.
+    Rebalance,
+    /// Like `Rebalance`, with one or two faults while it runs.
+    RebalanceAndOther,
 }
 
 /// The gateways expected to forward at the end of a run, among those that run, have a trunk and are not drained.
@@ -280,11 +286,11 @@ pub(crate) struct Trigger {
 impl Class {
     /// Whether the faults of the class come from [`Plan::draw`].
     pub(crate) const fn is_about_leases(self) -> bool {
-        self as u8 <= Self::Anycast as u8
+        self as u8 <= Self::Anycast as u8 || self as u8 >= Self::Rebalance as u8
     }
 
     pub(crate) const fn watches_next_hops(self) -> bool {
-        self as u8 >= Self::SilentUnderlay as u8
+        matches!(self, Self::SilentUnderlay | Self::SilentUnderlayAndOther | Self::EquallySilent)
     }
 
     pub(crate) const fn has_probes(self) -> bool {
@@ -326,7 +332,9 @@ impl Plan {
             _ => Failover::new(Duration::from_millis(20), 3).unwrap(),
         };
         let layouts: &[Layout] = match class {
-            Class::Switchover | Class::Refounded => &[Layout::Pair, Layout::Trio],
+            Class::Switchover | Class::Refounded | Class::Rebalance => {
+                &[Layout::Pair, Layout::Trio]
+            }
             Class::Process | Class::Link | Class::Two | Class::Three | Class::TwoAmidChanges => &[
                 Layout::Pair,
                 Layout::Pair,
@@ -335,7 +343,7 @@ impl Plan {
                 Layout::Stp,
                 Layout::Single,
             ],
-            Class::NoController | Class::ControllerAndOther => {
+            Class::NoController | Class::ControllerAndOther | Class::RebalanceAndOther => {
                 &[Layout::Pair, Layout::Trio, Layout::Mlag]
             }
             Class::WhileCompiling
@@ -507,6 +515,7 @@ impl Plan {
                     permanent(Drain, (first + 1 + one) % 3, within(random, 0, 400)),
                 ]
             }
+            Class::Rebalance | Class::RebalanceAndOther => rebalance::faults(self, start, random),
             Class::Vacancy => self.vacancy(one, start, random),
             Class::WhileCompiling => vec![permanent(Crash, one, 0)],
             Class::Two | Class::Anycast | Class::ProbedTwo | Class::TwoAmidChanges => {
@@ -560,7 +569,7 @@ impl Plan {
         lists.iter().map(fault).collect()
     }
 
-    fn any(&self, kinds: &[Kind], begin: u64, random: &mut Random) -> Fault {
+    pub(crate) fn any(&self, kinds: &[Kind], begin: u64, random: &mut Random) -> Fault {
         let kind = random.pick(kinds);
         let hosts = if KINDS[..7].contains(&kind) { 0..VOTERS } else { self.layout.gateways() };
         let host = random.pick(&hosts.collect::<Vec<_>>());

@@ -55,6 +55,7 @@ impl World {
                 self.commit(ORIGINAL, Action::Drill { member, gateway });
             }
             Kind::ForwardAlone => self.run_task(host, None, Task::ForwardAlone(true)),
+            Kind::Rebalance => self.rebalance(host),
             Kind::Forgery => self.forge(),
             _ => self.command(kind, host),
         }

@@ -34,6 +34,8 @@ mod probes;
 #[cfg(test)]
 mod process;
 #[cfg(test)]
+mod rebalance;
+#[cfg(test)]
 mod reuse;
 #[cfg(test)]
 mod scenarios;

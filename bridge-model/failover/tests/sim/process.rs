@@ -13,6 +13,7 @@ use failover::gateway::{self, Takeover};
 use failover::heartbeat::Heartbeat;
 use failover::member::{self, Failed, Member, Order, Overview};
 use failover::probing::{Probe, Report};
+use failover::rebalance::{Rebalancer, Step};
 
 use crate::data_plane::DataPlane;
 use crate::disk::{Disk, Identity, Write};
@@ -56,6 +57,8 @@ pub(crate) enum Task {
     Claim(Source, Rc<[u8]>),
     /// The operator runs `forward-alone`, or undoes it.
     ForwardAlone(bool),
+    /// The API polls a rebalance.
+    Rebalance(Box<Rebalancer>),
     /// The host has joined another cluster.
     Joined(Identity),
     /// The process receives SIGTERM.
@@ -184,6 +187,7 @@ impl Process {
             Task::Answer(index) => {
                 (self.incarnation, self.is_registering) = (index.map(Incarnation), false);
             }
+            Task::Rebalance(rebalancer) => self.poll_rebalance(io, rebalancer),
             Task::Joined(identity) => {
                 (self.me, self.coordinator) = (identity.member, Coordinator::new(identity.member));
                 (self.state, self.incarnation, self.paths) = (None, None, Paths::new(self.me));
@@ -198,6 +202,18 @@ impl Process {
                 (None, _) => {}
             },
         }
+    }
+
+    fn poll_rebalance(&self, io: &mut Io<'_>, mut rebalancer: Box<Rebalancer>) {
+        let Some(state) = &self.state else { return };
+        match rebalancer.handle(io.own, state, &self.overview) {
+            Step::Wait => {}
+            Step::Propose(next) => {
+                io.outputs.push(Output::Propose(Box::new(replicated::Action::Grant(next))))
+            }
+            Step::Finish => return,
+        }
+        io.soon(10_000, 50_000, Task::Rebalance(rebalancer));
     }
 
     fn receive(&mut self, io: &mut Io<'_>, datagram: Datagram) {
