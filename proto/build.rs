@@ -23,6 +23,7 @@ const FILES: &[&str] = &[
     "v1/ping",
     "v1/rate_limit",
     "v1/readiness",
+    "v1/rebalance",
     "v1/redundancy",
     "v1/resources",
     "v1/state",

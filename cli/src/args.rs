@@ -56,7 +56,7 @@ pub(crate) use self::links::{Lags, Lldp};
 pub(crate) use self::objects::{Condition, Describe, Get, Listed, Subject, Target, Wait, subject};
 pub(crate) use self::offline::{Check, Explain, Page};
 pub(crate) use self::ping::Ping;
-pub(crate) use self::redundancy::{Drain, Drill, Failover, Undrain};
+pub(crate) use self::redundancy::{Drain, Drill, Failover, Rebalance, Undrain};
 pub(crate) use self::set::Set;
 pub(crate) use self::suppression::{Suppression, SuppressionFlush, SuppressionShow};
 pub(crate) use self::top::{Sort, Top};
@@ -213,6 +213,8 @@ pub(crate) enum Command {
     Drain(Drain),
     /// Let a drained host forward again
     Undrain(Undrain),
+    /// Move VLANs to their preferred trunks, and spread the others evenly over the gateways
+    Rebalance(Rebalance),
     /// Simulate a failure and measure the fail-over
     #[command(subcommand)]
     Drill(Drill),

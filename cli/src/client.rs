@@ -22,6 +22,7 @@ use proto::v1::gateway_interfaces_client::GatewayInterfacesClient;
 use proto::v1::gateway_lags_client::GatewayLagsClient;
 use proto::v1::gateway_ping_client::GatewayPingClient;
 use proto::v1::gateway_readiness_client::GatewayReadinessClient;
+use proto::v1::gateway_rebalance_client::GatewayRebalanceClient;
 use proto::v1::gateway_recovery_client::GatewayRecoveryClient;
 use proto::v1::gateway_state_client::GatewayStateClient;
 use proto::v1::gateway_suppression_client::GatewaySuppressionClient;
@@ -225,6 +226,10 @@ impl Client {
         GatewayReadinessClient::new(self.channel.clone())
     }
 
+    pub(crate) fn rebalancing(&self) -> GatewayRebalanceClient<Connection> {
+        GatewayRebalanceClient::new(self.channel.clone())
+    }
+
     pub(crate) fn lags(&self) -> GatewayLagsClient<Connection> {
         GatewayLagsClient::new(self.channel.clone())
     }
@@ -280,6 +285,11 @@ impl Client {
     /// Whether a response comes from the requested host.
     fn is_from_requested_host(&self, answer: &MetadataMap) -> bool {
         self.credentials.host.as_ref().is_none_or(|host| answer.get(HOST_HEADER) == Some(host))
+    }
+
+    /// Returns a client that waits `timeout` for each response, for a call that is known to take long.
+    pub(crate) fn with_timeout(&self, timeout: Duration) -> Self {
+        Self::new(self.transport.clone(), self.credentials.clone(), &self.endpoint, timeout)
     }
 
     /// Returns the value of `--timeout`.

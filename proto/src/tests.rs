@@ -95,6 +95,7 @@ fn descriptor_set_includes_imported_files_and_every_service() {
         "GatewayLags",
         "GatewayPing",
         "GatewayReadiness",
+        "GatewayRebalance",
         "GatewayState",
         "GatewaySuppression",
         "GatewayTokens",

@@ -1,4 +1,4 @@
-//! The arguments of `sluice drain`, `undrain` and `drill`.
+//! The arguments of `sluice drain`, `undrain`, `rebalance` and `drill`.
 
 use std::convert::Infallible;
 
@@ -8,6 +8,12 @@ use clap::{Args, Subcommand};
 #[expect(clippy::unnecessary_wraps, reason = "the form that clap asks for")]
 fn host(given: &str) -> Result<String, Infallible> {
     Ok(given.strip_prefix("hosts/").unwrap_or(given).to_owned())
+}
+
+/// Parses the name of a gateway bridge, with or without its collection.
+#[expect(clippy::unnecessary_wraps, reason = "the form that clap asks for")]
+fn gateway_bridge(given: &str) -> Result<String, Infallible> {
+    Ok(given.strip_prefix("gatewayBridges/").unwrap_or(given).to_owned())
 }
 
 /// Arguments of `drain`.
@@ -27,6 +33,20 @@ pub(crate) struct Undrain {
     /// The host [default: the one that answers]
     #[arg(value_parser = host)]
     pub(crate) host: Option<String>,
+}
+
+/// Arguments of `rebalance`.
+#[derive(Debug, Args)]
+pub(crate) struct Rebalance {
+    /// Only the VLANs of this gateway bridge [default: those of all]
+    #[arg(value_parser = gateway_bridge)]
+    pub(crate) gateway_bridge: Option<String>,
+    /// Show the plan; move nothing
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Do not ask
+    #[arg(short, long)]
+    pub(crate) yes: bool,
 }
 
 /// Subcommands of `drill`.

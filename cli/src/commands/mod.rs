@@ -36,6 +36,7 @@ mod ping;
 mod port_host;
 mod ports;
 mod ready;
+mod rebalance;
 mod redundancy;
 mod request;
 mod set;
@@ -134,6 +135,7 @@ async fn run_online<W: Write>(
         Command::Confirm(given) => history::confirm(&client, &given, out).await,
         Command::Drain(given) => redundancy::drain(&client, given, out).await,
         Command::Undrain(given) => redundancy::undrain(&client, given, out).await,
+        Command::Rebalance(given) => rebalance::run(&client, given, out).await,
         Command::Drill(Drill::Failover(given)) => drill::failover(&client, given, out).await,
         Command::Cluster(given) => cluster::run(&client, given, out).await,
         Command::Version

@@ -88,7 +88,7 @@ pub(super) async fn undrain<W: Write>(
     let request = UndrainHostRequest { name: given.host.unwrap_or_default() };
     let answer = client.call(&task, service.undrain_host(request)).await?;
     let name = &answer.name;
-    let text = if answer.already {
+    let mut text = if answer.already {
         format!("{name} was not drained\n")
     } else {
         format!(
@@ -96,6 +96,9 @@ pub(super) async fn undrain<W: Write>(
              their host fails or is drained: there is no fail-back\n"
         )
     };
+    for note in &answer.notes {
+        _ = writeln!(text, "  {note}");
+    }
     out.report(&Report { value: &answer, names: vec![name.clone()], text })?;
     Ok(Exit::Ok)
 }

@@ -21,6 +21,7 @@ mod host;
 mod interfaces;
 mod offline;
 mod readiness;
+mod rebalance;
 mod requests;
 mod server;
 mod sluice;

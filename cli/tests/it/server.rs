@@ -10,6 +10,7 @@ use proto::v1::gateway_config_server::{GatewayConfig, GatewayConfigServer};
 use proto::v1::gateway_events_server::GatewayEventsServer;
 use proto::v1::gateway_interfaces_server::GatewayInterfacesServer;
 use proto::v1::gateway_readiness_server::GatewayReadinessServer;
+use proto::v1::gateway_rebalance_server::GatewayRebalanceServer;
 use proto::v1::gateway_state_server::{GatewayState, GatewayStateServer};
 use proto::v1::gateway_suppression_server::GatewaySuppressionServer;
 use proto::v1::gateway_trace_server::GatewayTraceServer;
@@ -75,6 +76,7 @@ impl Daemon {
                     .add_service(GatewayInterfacesServer::new(api.clone()))
                     .add_service(GatewaySuppressionServer::new(api.clone()))
                     .add_service(GatewayReadinessServer::new(api.clone()))
+                    .add_service(GatewayRebalanceServer::new(api.clone()))
                     .add_service(GatewayTraceServer::new(api.clone()))
                     .add_service(GatewayClusterServer::new(api))
                     .serve_with_incoming(UnixListenerStream::new(listener));
@@ -388,7 +390,9 @@ impl GatewayCluster for Api {
         request: Request<UndrainHostRequest>,
     ) -> Answer<UndrainHostResponse> {
         self.record(&request).await?;
-        Ok(Response::new(UndrainHostResponse { name: "gw-b".to_owned(), already: false }))
+        let hint = "the VLANs of gw are spread unevenly (4 on gw-a, 0 on gw-b): `sluice rebalance` evens them out";
+        let notes = vec![hint.to_owned()];
+        Ok(Response::new(UndrainHostResponse { name: "gw-b".to_owned(), already: false, notes }))
     }
 
     async fn drill_failover(

@@ -245,6 +245,14 @@ macro_rules! method_table {
                 v1::IssueCertificateResponse;
             };
 
+            "/sluice.v1.GatewayRebalance/Rebalance" => Admin, Local,
+                rest: (Post "/v1:rebalance", Body, rebalance),
+                audit: {
+                    v1::RebalanceRequest, |it| named("gatewayBridges", &it.gateway_bridge),
+                        dry_run: validate_only;
+                    v1::RebalanceResponse;
+                };
+
             "/sluice.v1.GatewayCredentials/GetCredentials" => Viewer, Relayed;
             "/sluice.v1.GatewayCredentials/RotateCa" => Admin, Local, audit: {
                 v1::RotateCaRequest, |it| [format!("caRotation/{}", it.step().as_str_name())];

@@ -2,6 +2,7 @@
 
 mod member_errors;
 mod overview;
+mod rebalance;
 mod redundancy;
 mod snapshot;
 

@@ -8,6 +8,7 @@ use bridge_model::types::Name;
 use cluster_raft::node::{NodeStatus, Proposed};
 use cluster_security::expiry::Expiry;
 use failover::coverage::Coverage;
+use failover::member::Overview;
 use prost::bytes::Bytes;
 use proto::failure::Failure;
 use proto::v1;
@@ -16,6 +17,7 @@ use tokio::sync::watch;
 use tonic::Status;
 
 use crate::host::{Answerer, Call, ClockSkew, Cluster, Options, ReceivedReport, Replies, Report};
+use crate::leases::Leases;
 
 /// A cluster member as the services see it. Implemented by [`Cluster`], whose methods it mirrors, and by a test double.
 #[tonic::async_trait]
@@ -49,6 +51,8 @@ pub trait Backend: std::fmt::Debug + Send + Sync + 'static {
     fn own_report(&self) -> Report;
     /// This member's view of which linked VLANs are forwarded.
     fn coverage(&self) -> Arc<Coverage>;
+    /// The members as this member's heartbeats show them. Empty on a member that has no heartbeats.
+    fn heartbeats(&self) -> Arc<Overview>;
     /// Number of MACs that the member `owner` has announced to this one.
     fn announced(&self, owner: NodeId) -> u64;
     /// Relays an API call to another member and returns its response.
@@ -130,6 +134,9 @@ impl Backend for Cluster {
     }
     fn coverage(&self) -> Arc<Coverage> {
         Cluster::coverage(self)
+    }
+    fn heartbeats(&self) -> Arc<Overview> {
+        self.leases().map(Leases::overview).unwrap_or_default()
     }
     fn own_report(&self) -> Report {
         Cluster::own_report(self)

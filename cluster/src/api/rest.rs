@@ -28,6 +28,7 @@ use proto::v1;
 use proto::v1::gateway_cluster_server::GatewayCluster as _;
 use proto::v1::gateway_config_server::GatewayConfig as _;
 use proto::v1::gateway_readiness_server::GatewayReadiness as _;
+use proto::v1::gateway_rebalance_server::GatewayRebalance as _;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio_stream::StreamExt as _;
@@ -214,6 +215,10 @@ async fn rollback(State(services): State<Services>, request: HttpRequest) -> Han
 async fn wait_ready(State(services): State<Services>, request: HttpRequest) -> HandlerResult {
     let service = ReadinessService::new(services.config);
     handle_post(request, async |request| service.wait_ready(request).await).await
+}
+
+async fn rebalance(State(services): State<Services>, request: HttpRequest) -> HandlerResult {
+    handle_post(request, async |request| services.cluster.rebalance(request).await).await
 }
 
 async fn export(State(services): State<Services>, parts: Parts) -> HandlerResult {

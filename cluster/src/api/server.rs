@@ -23,6 +23,7 @@ use proto::v1::gateway_cluster_server::GatewayClusterServer;
 use proto::v1::gateway_config_server::GatewayConfigServer;
 use proto::v1::gateway_credentials_server::GatewayCredentialsServer;
 use proto::v1::gateway_readiness_server::GatewayReadinessServer;
+use proto::v1::gateway_rebalance_server::GatewayRebalanceServer;
 use proto::v1::gateway_tokens_server::GatewayTokensServer;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Semaphore, watch};
@@ -154,6 +155,7 @@ impl Api {
             "sluice.v1.GatewayCluster",
             "sluice.v1.GatewayCredentials",
             "sluice.v1.GatewayReadiness",
+            "sluice.v1.GatewayRebalance",
             "sluice.v1.GatewayTokens",
         ];
         let names: Arc<[String]> =
@@ -177,6 +179,7 @@ impl Api {
             GatewayClusterServer::new(cluster.clone()),
             GatewayCredentialsServer::new(credentials),
             GatewayReadinessServer::new(ReadinessService::new(config.clone())),
+            GatewayRebalanceServer::new(cluster.clone()),
             GatewayTokensServer::new(TokensService(Arc::clone(&backend))),
             health_service,
             reflection().build_v1().map_err(invalid)?,

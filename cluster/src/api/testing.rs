@@ -13,6 +13,7 @@ use bridge_model::replicated::{
 use bridge_model::topology::{LinkKey, Topology};
 use bridge_model::types::{Name, Revision};
 use cluster_raft::node::{NodeStatus, Proposed, Timing};
+use failover::member::Overview;
 use failover::readiness::{HostLinks, Readiness};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
@@ -38,6 +39,7 @@ pub(super) struct FakeMember {
     states: watch::Sender<Arc<Replicated>>,
     pub(super) reports: Mutex<BTreeMap<Name, ReceivedReport>>,
     pub(super) report: Mutex<Report>,
+    pub(super) heartbeats: Mutex<Overview>,
     pub(super) voters: Mutex<BTreeSet<NodeId>>,
     /// Whether the member is cut off from the leader.
     pub(super) cut_off: Mutex<bool>,
@@ -86,6 +88,7 @@ impl FakeMember {
             states: watch::Sender::new(Arc::default()),
             reports: Mutex::default(),
             report: Mutex::default(),
+            heartbeats: Mutex::default(),
             voters: Mutex::new([NodeId(1)].into()),
             cut_off: Mutex::new(false),
             answers: Mutex::default(),
@@ -196,6 +199,9 @@ impl Backend for FakeMember {
     }
     fn coverage(&self) -> Arc<failover::coverage::Coverage> {
         Arc::default()
+    }
+    fn heartbeats(&self) -> Arc<Overview> {
+        Arc::new(self.heartbeats.lock().clone())
     }
     fn own_report(&self) -> Report {
         self.report.lock().clone()

@@ -12,6 +12,7 @@ mod objects;
 mod openapi;
 mod owners;
 mod readiness;
+mod rebalance;
 mod rest;
 mod watching;
 mod web;

@@ -15,7 +15,7 @@ use proto::v1;
 use proto::v1::cluster::Health;
 
 use super::super::{Backend, MemberRefusal, VlanFault, health, still_waiting, wire};
-use super::{member_errors, redundancy};
+use super::{member_errors, rebalance, redundancy};
 use crate::host::{ClockSkew, FaultKind, ReceivedReport, SILENCE, StorageFault, trunks_down};
 
 /// A member that trails the leader by more than this many log entries counts as lagging.
@@ -354,6 +354,7 @@ impl View<'_> {
         notes.extend(
             self.state.rotation_progress().map(|progress| format!("CA rotation: {progress}")),
         );
+        notes.extend(rebalance::hints(self.backend, self.state, None));
         if let Some(note) = self.non_voter_note(members) {
             notes.push(note);
         }

@@ -19,6 +19,7 @@ use proto::{field, resource};
 use tokio::time::Instant;
 
 use super::super::Backend;
+use super::rebalance;
 use crate::host::{Report, SILENCE};
 
 /// Interval at which a pending drain or drill is polled.
@@ -122,7 +123,9 @@ pub(super) async fn undrain(
     if !already {
         backend.propose(Action::Undrain(member.id), author, None).await?;
     }
-    Ok(v1::UndrainHostResponse { name: member.name.to_string(), already })
+    let returning = (!already && is_reachable(backend, &member.name)).then_some(member.id);
+    let notes = rebalance::hints(backend, &state, returning);
+    Ok(v1::UndrainHostResponse { name: member.name.to_string(), already, notes })
 }
 
 /// See `GatewayCluster.DrillFailover`.
