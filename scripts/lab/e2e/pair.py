@@ -56,6 +56,7 @@ class Pair:
     TIMERS = timers.FAILOVER
     HOSTS = (*GATEWAYS, COMPUTE)
     ROUTED = False
+    FURTHER_GUESTS = ()  # interfaces of the compute host, each cabled to a station of its name
 
     def __init__(self, report):
         self.report = report
@@ -104,6 +105,9 @@ class Pair:
         address = self.management.attach(name, number, space)
         interfaces = {"up0": {"kind": "af_packet", "mtu": FABRIC_MTU}, "guest": {"kind": "af_packet"}}
         self.lab.veth((space, "guest"), (self.stations, name))
+        for guest in self.FURTHER_GUESTS if name == COMPUTE else ():
+            interfaces[guest] = {"kind": "af_packet"}
+            self.lab.veth((space, guest), (self.stations, guest))
         for trunk, switch in self.cables().items() if name in GATEWAYS else ():
             interfaces[trunk] = {"kind": "af_packet"}
             self.lab.veth((space, trunk), (switch, name))
