@@ -1,6 +1,7 @@
 """Runs the parts of a test run side by side, each exactly once and in a process of its own."""
 
 import enum
+import os
 import re
 import resource
 import subprocess
@@ -14,8 +15,10 @@ from .netns import die_with_parent
 from .report import Report
 
 _CLOSING = re.compile(r"^(\d+) passed, (\d+) failed(?:, (\d+) skipped)?\n?\Z", re.MULTILINE)
-# Far beyond what a part of ./scripts/test needs: a hang should fail that part, not the whole run.
-HANG_SECONDS = 900.0
+# Set by ./scripts/soak: a part tries every variant of its feature, where ./scripts/test tries a sample.
+IS_THOROUGH = os.environ.get("SLUICE_LAB_THOROUGH") == "1"
+# Far beyond what a part needs: a hang should fail that part, not the whole run.
+HANG_SECONDS = 3600.0 if IS_THOROUGH else 900.0
 
 
 class Weight(enum.IntEnum):

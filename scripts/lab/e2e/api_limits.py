@@ -16,7 +16,7 @@ from ..capture import Port
 from ..gateway import Gateway
 from ..management import API, Management
 from ..netns import PATIENCE, Lab, LabError, wait_until
-from ..parts import Part, Weight
+from ..parts import IS_THOROUGH, Part, Weight
 from ..report import Report
 from ..witness import Witness
 from .tags import frame, q
@@ -157,7 +157,8 @@ def run(report: Report) -> None:
         report.title("Roles and users' text")
         _payload(report, gateway, trunk)
         _text(report, gateway)
-        for name, process, socket in (("daemon", gateway.daemon, gateway.socket), ("witness", witness.process, witness.socket)):
+        servers = [("daemon", gateway.daemon, gateway.socket), ("witness", witness.process, witness.socket)]
+        for name, process, socket in servers if IS_THOROUGH else servers[:1]:
             report.title(f"The largest requests to the {name}")
             cap = memory(process.pid, "VmData") + HEADROOM
             resource.prlimit(process.pid, resource.RLIMIT_DATA, (cap, cap))

@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from ..netns import PATIENCE, wait_until
 from ..netns import run as run_command
+from ..parts import IS_THOROUGH
 from . import safety_net
 from .trio import NAMES, WITNESS, Trio
 
@@ -30,7 +31,8 @@ def run(report):
         _trial(report, trio)
         report.title("A cluster: members that die")
         _everyone_restarts(report, trio)
-        _killed_in_turn(report, trio)
+        if IS_THOROUGH:
+            _killed_in_turn(report, trio)
 
 
 def _joining(report, trio):

@@ -9,7 +9,7 @@ import time
 
 from ..management import API, PEERS
 from ..netns import PATIENCE, inside, run as run_command
-from ..parts import Part, Weight
+from ..parts import IS_THOROUGH, Part, Weight
 from .trio import Trio
 
 PART = Part(weight=Weight.LONGEST)
@@ -22,12 +22,13 @@ def run(report):
     report.title("Access over the network")
     with Trio(report) as trio:
         _strangers(report, trio)
-        made, files = _brief(trio)
+        brief = _brief(trio) if IS_THOROUGH else None
         _roles(report, trio)
         _tokens(report, trio)
         _audit(report, trio)
         _owners(report, trio)
-        _expired(report, trio, made, files)
+        if brief:
+            _expired(report, trio, *brief)
 
 
 def _answer(trio, port, ca=None, certificate=None, headers=None):

@@ -13,7 +13,7 @@ from ..parts import Part, Weight
 from .trio import NAMES, Trio
 
 PART = Part(weight=Weight.HEAVY)
-LINKS = int(os.environ.get("SLUICE_LAB_LINKS", "500"))  # all 4094 take minutes: ./scripts/soak links
+LINKS = int(os.environ.get("SLUICE_LAB_LINKS", "120"))  # all 4094 take minutes: ./scripts/soak links
 THREADS = 16
 REPEATED = 5  # every so many requests are sent a second time with the same id, to another member
 CONTENDED = 7  # every so many VLANs a second client wants for another bridge

@@ -6,6 +6,7 @@ import pathlib
 
 from ..disk import Disk
 from ..netns import PATIENCE, wait_until
+from ..parts import IS_THOROUGH
 from .tags import frame
 from .trio import NAMES, SLOW_BFD, Trio
 
@@ -26,8 +27,9 @@ def run(report):
         _nearly_full(report, trio, disk)
         _full(report, trio, disk)
         _bit_flip(report, trio)
-    with Trio(report) as trio:
-        _site_file_full(report, trio)
+    if IS_THOROUGH:
+        with Trio(report) as trio:
+            _site_file_full(report, trio)
 
 
 def _forwards(trio):

@@ -16,7 +16,7 @@ from ..browser import Browser
 from ..management import API
 from ..netns import PATIENCE, LabError, inside, wait_until
 from ..netns import run as execute
-from ..parts import Part, Weight
+from ..parts import IS_THOROUGH, Part, Weight
 from ..report import Report
 from ..wire import ethernet
 from .pair import COMPUTE, GATEWAYS, VID, VNI, Pair
@@ -172,7 +172,8 @@ def run(report: Report) -> None:
             site.streams.stop()
             site.streams = None
             _markup(page, site, second)
-            _all_vlans(page, site, second)
+            if IS_THOROUGH:
+                _all_vlans(page, site, second)
             _the_end(page, site, second)
 
 

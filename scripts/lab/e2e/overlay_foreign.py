@@ -1,13 +1,15 @@
 """Foreign endpoints: the kernel's VXLAN device, Open vSwitch with VXLAN and with GRE."""
 
 from ..netns import PATIENCE, wait_until
+from ..parts import IS_THOROUGH
 from .judge import tshark_fields
 from .overlay import VNI, Overlay
 
 
 def run(report):
     _kernel(report)
-    _open_vswitch(report, "vxlan")
+    if IS_THOROUGH:
+        _open_vswitch(report, "vxlan")
     _open_vswitch(report, "gre")
 
 

@@ -12,7 +12,7 @@ from ..parts import Part, Weight
 from .pair import GATEWAYS, Pair
 from .redundancy_lease import judge_planned, play, steady
 
-PART = Part(weight=Weight.LONGEST)
+PART = Part(weight=Weight.LONGEST, command="soak mlag", in_ci=False)
 SYSTEM = "02:00:00:00:00:01"
 
 

@@ -16,7 +16,7 @@ from .redundancy_joined import Joined
 from .redundancy_lease import LASTS
 from .redundancy_mlag import Bond
 
-PART = Part(weight=Weight.HEAVY)
+PART = Part(weight=Weight.HEAVY, command="soak last", in_ci=False)
 ALL = os.environ.get("SLUICE_LAB_PAIRS") == "all"
 _MODES = {"lease": Pair, "mlag": Bond, "stp-transparent": Joined}
 _LASTING = {"is dead": Pair.kill, "has no trunk": Pair.unplug, "is drained": Pair.drain,

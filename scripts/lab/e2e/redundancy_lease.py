@@ -17,7 +17,7 @@ import time
 
 from .. import figures
 from ..netns import LabError, wait_until
-from ..parts import Part, Weight
+from ..parts import IS_THOROUGH, Part, Weight
 from ..tally import PER_SECOND
 from ..timers import LEASE_SECONDS, Stalls, check_lossless
 from . import aftermath
@@ -38,7 +38,8 @@ _WAYS = (UP, DOWN, UP_ONE, DOWN_ONE)
 def run(report):
     report.title("Two gateways with a lease: exactly one forwards, whatever fails")
     with Pair(report) as pair:
-        _control(report, pair)
+        if IS_THOROUGH:
+            _control(report, pair)
         pair.form()
         pair.watch()
         steady(report, pair)

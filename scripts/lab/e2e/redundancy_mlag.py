@@ -1,8 +1,8 @@
 """Mode `mlag`: one LACP bond of Open vSwitch over two gateways. Whatever fails, the other link carries on, and
 no frame is twice on the wire.
 
-Each kind of fault is tried once at either gateway; SLUICE_LAB_ROUNDS, as ./scripts/soak mlag has it, says
-how often. The limits are those of `redundancy_lease`.
+Four kinds of fault are tried, each at one gateway. ./scripts/soak mlag tries all kinds at either, SLUICE_LAB_ROUNDS
+times. The limits are those of `redundancy_lease`.
 """
 
 import contextlib
@@ -13,7 +13,7 @@ from .. import numbered
 from ..capture import Port
 from ..foreign import OpenVswitch
 from ..netns import PATIENCE, LabError, run as execute, wait_until
-from ..parts import Part, Weight
+from ..parts import IS_THOROUGH, Part, Weight
 from ..tally import Place, Tally, Way
 from ..timers import LEASE_SECONDS
 from .pair import DOWN_ONE, GATEWAYS, UP_ONE, VID, Pair, site
@@ -185,15 +185,15 @@ def run(report):
         steady(report, bond)
         faults = {}
         for _ in range(ROUNDS):
-            for what, cause in (
-                    ("kill -9 and a start", bond.kill),
-                    ("kill -9 of the leader", bond.kill_leader),
-                    ("link down", bond.unplug),
-                    ("cut off from the cluster", bond.partition),
-                    ("frozen", bond.freeze),
-                    ("stopped and started", bond.stop),
-                    ("drained and called back", bond.drain)):
-                for name in GATEWAYS:
+            for what, cause, sample in (
+                    ("kill -9 and a start", bond.kill, ()),
+                    ("kill -9 of the leader", bond.kill_leader, GATEWAYS[:1]),
+                    ("link down", bond.unplug, GATEWAYS[1:]),
+                    ("cut off from the cluster", bond.partition, ()),
+                    ("frozen", bond.freeze, GATEWAYS[:1]),
+                    ("stopped and started", bond.stop, GATEWAYS[1:]),
+                    ("drained and called back", bond.drain, ())):
+                for name in GATEWAYS if IS_THOROUGH else sample:
                     fault = play(bond, lambda cause=cause, name=name: cause(name))
                     judge(report, f"{name}: {what}", fault)
                     rearmed = bond.is_redundant()
@@ -205,7 +205,8 @@ def run(report):
                     faults.setdefault(what, []).append(fault)
                     if cause in (bond.stop, bond.drain):
                         judge_planned(report, f"{name}: {what}", fault)
-        _recabled(report, bond)
+        if IS_THOROUGH:
+            _recabled(report, bond)
         _last(report, bond)
         for what, found in faults.items():
             summarize(report, what, found)

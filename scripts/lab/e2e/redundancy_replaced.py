@@ -9,7 +9,7 @@ import os
 import shutil
 
 from ..netns import wait_until
-from ..parts import Part, Weight
+from ..parts import IS_THOROUGH, Part, Weight
 from ..timers import Stalls, check_lossless
 from .pair import GATEWAYS, REARMED_SECONDS, WITNESS, Pair
 from .redundancy_lease import judge, play
@@ -41,7 +41,8 @@ def run(report):
         pair.settle()
         name = pair.forwarder()
         judge(report, f"{name}, which forwards: kill -9 and a start", play(pair, lambda: pair.kill(name)))
-        _remove(report, pair, rest, WITNESS)
+        if IS_THOROUGH:
+            _remove(report, pair, rest, WITNESS)
         pair.streams.stop()
 
 

@@ -9,7 +9,7 @@ import types
 from ..foreign import OpenVswitch
 from ..gateway import Gateway
 from ..netns import Lab, run as execute, wait_until
-from ..parts import Part, Weight
+from ..parts import IS_THOROUGH, Part, Weight
 from ..tally import Place, Tally, Way
 
 PART = Part(weight=Weight.LONGEST)
@@ -134,8 +134,9 @@ class Ring(Tree):
 def run(report):
     report.title("A ring of two RSTP switches through two gateways")
     _ring(report, Rapid)
-    report.title("A ring of two kernel bridges with the older STP through two gateways")
-    _ring(report, Classic)
+    if IS_THOROUGH:
+        report.title("A ring of two kernel bridges with the older STP through two gateways")
+        _ring(report, Classic)
 
 
 def _ring(report, kind):
