@@ -12,10 +12,11 @@ import signal
 import sys
 
 from . import demo_cluster, demo_redundancy, netns
+from .demo_report import DemoReport
 from .gateway import describe_mac
 from .netns import PATIENCE, Lab, LabError, run
 from .parts import Part, Weight
-from .report import Report, last_line
+from .report import last_line
 from .stream import Stream
 from .topology import (KERNEL_HOST, MACHINES, NOTHING, PICTURE, SERVERS, UPLINK_TRUNK, VLAN20,
                        WALK1, WALK2, WEB, WEB_VNI, Network, Watch)
@@ -23,6 +24,9 @@ from .wire import BROADCAST, mac_bytes
 
 PART = Part(weight=Weight.LONGEST)
 _SERVER, _VM2, _VM5 = SERVERS["server1"], MACHINES["vm2"], MACHINES["vm5"]
+_NEXT = """
+Next:  ./scripts/demo --play      a running site of your own, with a shell and the web page
+       ./scripts/demo --verbose   this demo with every step, frame and table"""
 
 
 def _request(frame):
@@ -360,8 +364,8 @@ def _keep_captures(lab, part=""):
     """Copies captures and logs out of the run's folder, for whoever looks into a failure."""
     if not os.path.isdir(lab.folder):
         return
-    target = os.path.join(os.path.dirname(os.environ["SLUICED"]), os.pardir, "lab", lab.identity, part)
-    target = os.path.normpath(target)
+    base = os.environ.get("SLUICE_LAB_KEEP_IN") or os.path.join(os.path.dirname(os.environ["SLUICED"]), os.pardir, "lab")
+    target = os.path.normpath(os.path.join(base, lab.identity, part))
     try:
         shutil.copytree(lab.folder, target, dirs_exist_ok=True,
                         ignore=lambda _, names: [name for name in names if name.endswith(".sock")])
@@ -401,27 +405,33 @@ def play(report, keep, patient=False):
                              demo_cluster.macs, demo_cluster.race, _second_vlan, _a_drop_explained,
                              _judged, demo_cluster.leader_killed, demo_cluster.cut_off,
                              _accounting):
-                    part(report, network)
+                    with report.summarised():
+                        part(report, network)
             finally:
                 if keep or report.failed or isinstance(sys.exc_info()[1], Exception):
                     _keep_captures(lab)
-            _removal(report, network)
+            with report.summarised():
+                _removal(report, network)
     except LabError as error:
         report.check("the demo runs to its end", False, error)
-    return report.close()
+    code = report.close()
+    if code == 0 and not report.verbose:
+        report.line(_NEXT)
+    return code
 
 
 def main():
     parser = argparse.ArgumentParser(prog="demo")
     parser.add_argument("--check", action="store_true")
     parser.add_argument("--keep", action="store_true")
+    parser.add_argument("--verbose", action="store_true")
     options = parser.parse_args()
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, lambda *_: sys.exit(1))
     netns.stay_in_memory()
     colour = not options.check and sys.stdout.isatty() and "NO_COLOR" not in os.environ
     try:
-        return play(Report(colour), options.keep, patient=options.check)
+        return play(DemoReport(colour, options.verbose or options.check), options.keep, patient=options.check)
     except KeyboardInterrupt:
         print("interrupted; everything that was laid is removed", file=sys.stderr)
         return 130

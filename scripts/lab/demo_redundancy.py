@@ -1,8 +1,8 @@
 """The demo's first act: two gateways share a VLAN, and the one that forwards it is killed under traffic."""
 
+from .demo_report import DemoReport
 from .e2e.pair import GATEWAYS, VID, Pair
 from .netns import PATIENCE, LabError, wait_until
-from .report import Report
 from .tally import PER_SECOND
 
 PICTURE = f"""\
@@ -34,12 +34,12 @@ class _Patient(Pair):
     TIMERS = {"heartbeatInterval": "20ms", "multiplier": 10}  # noqa: RUF012 - as in Pair
 
 
-def network(report: Report, patient: bool) -> Pair:
+def network(report: DemoReport, patient: bool) -> Pair:
     """Everything of the picture, cabled up."""
     return _Patient(report) if patient else _Quick(report)
 
 
-def play(report: Report, pair: Pair) -> None:
+def play(report: DemoReport, pair: Pair) -> None:
     for name in pair.lab.leftovers:
         report.say(f"removed {name}, left by a run that was killed")
     report.title("Two gateways, and one is killed under traffic")
@@ -75,7 +75,7 @@ def play(report: Report, pair: Pair) -> None:
     _told(report, pair, survivor, victim)
 
 
-def _told(report: Report, pair: Pair, survivor: str, victim: str) -> None:
+def _told(report: DemoReport, pair: Pair, survivor: str, victim: str) -> None:
     gateway = pair.gateways[survivor]
 
     def has_record() -> bool:
@@ -86,5 +86,6 @@ def _told(report: Report, pair: Pair, survivor: str, victim: str) -> None:
     report.check(f"`sluice status` on {survivor} misses {victim}, and has its own record of the takeover", told)
 
 
-def _show(report: Report, pair: Pair, host: str, *command: str) -> None:
-    report.block(f"{host}$ sluice {' '.join(command)}\n{pair.gateways[host].cli(*command, check=False).stdout}")
+def _show(report: DemoReport, pair: Pair, host: str, *command: str) -> None:
+    with report.detail():
+        report.block(f"{host}$ sluice {' '.join(command)}\n{pair.gateways[host].cli(*command, check=False).stdout}")
