@@ -17,20 +17,21 @@ _FLAGS = ("--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--
 
 
 class Browser:
-    """A user's browser, which trusts `ca` and may have a client certificate (PKCS #12 without a password).
+    """A user's browser, which may trust a `ca` and have a client certificate (PKCS #12 without a password).
 
     A context manager. Only one can run in a namespace at a time.
     """
 
     _PORT = 9515
 
-    def __init__(self, lab: Lab, namespace: str, ca: str, certificate: str | None = None) -> None:
+    def __init__(self, lab: Lab, namespace: str, ca: str | None = None, certificate: str | None = None) -> None:
         self._namespace = namespace
         home = pathlib.Path(lab.path("browser-with-certificate" if certificate else "browser"))
         store = home / ".pki" / "nssdb"
         store.mkdir(parents=True)
         run("certutil", "-d", f"sql:{store}", "-N", "--empty-password")
-        run("certutil", "-d", f"sql:{store}", "-A", "-n", "sluice", "-t", "C,,", "-i", ca)
+        if ca:
+            run("certutil", "-d", f"sql:{store}", "-A", "-n", "sluice", "-t", "C,,", "-i", ca)
         if certificate:
             run("pk12util", "-d", f"sql:{store}", "-i", certificate, "-W", "")
         self._driver = lab.spawn(namespace, "chromedriver", f"--port={self._PORT}", stdin=subprocess.DEVNULL,

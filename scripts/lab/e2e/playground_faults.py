@@ -1,0 +1,36 @@
+"""Each hidden fault of the playground shows as `reveal` says, and the site is healthy again after `repair`."""
+
+import re
+import time
+
+from ..netns import Lab
+from ..parts import Part
+from ..play.faults import KINDS
+from ..report import Report
+from .playground import Playground
+
+PART = Part(command="soak operate", in_ci=False)
+STATUS = "sluice status --all-hosts"
+# A command, and a pattern for its output. GATEWAY is the place of the fault.
+EVIDENCE = {"silent-trunk": (STATUS, "== GATEWAY ==.*TRUNK_SILENT"),
+            "missing-vlan": (STATUS, "== GATEWAY ==.*VLAN_MISSING"),
+            "silent-uplink": ("sluice tunnels --all-hosts", r"cn-1 +GATEWAY [^\n]* down"),
+            "small-mtu": (f"{STATUS}; sluice tunnels --all-hosts", r"PATH_MTU.*cn-1 +GATEWAY [^\n]* 1500")}
+
+
+def run(report: Report) -> None:
+    report.title("The playground's hidden faults")
+    with Lab() as lab:
+        play = Playground(lab, lab.namespace("desk"), "home")
+        play.wait_prompt()
+        for kind in KINDS:
+            play.run(f"fault {kind}")
+            gateway = re.search("gw-[ab]", play.run("reveal"))[0]
+            line, pattern = EVIDENCE[kind]
+            play.check_shows(report, f"{kind} shows at {gateway}", line, pattern.replace("GATEWAY", gateway))
+            play.run("repair")
+            if kind == "small-mtu":  # as `repair` advises
+                play.run(f"stop {gateway}")
+                time.sleep(20)
+                play.run(f"start {gateway}")
+            play.check_shows(report, "repaired, every host is OK", f"{STATUS}; echo code $?", "code 0")

@@ -1,0 +1,67 @@
+"""The hidden faults of the game. Each is in the network around Sluice, and leaves every link up."""
+
+import random
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from ..netns import LabError, run
+from ..switch import Trunk
+from .site import ALL_VLANS, BRIDGES, GATEWAYS, TRUNK, UNDERLAY_MTU, UPLINK, Site
+
+
+@dataclass(frozen=True)
+class Fault:
+    cause: str
+    # How Sluice shows it.
+    evidence: str
+    repair: Callable[[], object]
+    # Told after the repair.
+    recovery: str = "Sluice notices within half a minute."
+
+
+def _pick_forwarder(site: Site) -> tuple[str, int]:
+    """A gateway and a VLAN with traffic that it forwards, so that the fault has an effect."""
+    choices = [(name, vid) for name in GATEWAYS for vid in site.forwarded_vids(name) if vid in BRIDGES]
+    if not choices:
+        raise LabError("no gateway forwards a server's VLAN; `map` shows what is stopped or pulled")
+    return random.choice(choices)
+
+
+def _silence_trunk(site: Site) -> Fault:
+    gateway, _ = _pick_forwarder(site)
+    site.trunks[gateway].set_silent(True)
+    return Fault(f"The cable from {TRUNK} of {gateway} to the switch keeps its carrier and drops every frame.",
+                 "`sluice status --all-hosts` reports TRUNK_SILENT.", lambda: site.trunks[gateway].set_silent(False),
+                 "Sluice notices within a minute. VLANs move back only with `sluice rebalance`.")
+
+
+def _remove_vlan(site: Site) -> Fault:
+    gateway, vid = _pick_forwarder(site)
+    site.trunks[gateway].set_mode(Trunk(ALL_VLANS.allowed - {vid}))
+    return Fault(f"VLAN {vid} is missing on the switch port that leads to {gateway}.",
+                 "`sluice status --all-hosts` reports VLAN_MISSING.", lambda: site.trunks[gateway].set_mode(ALL_VLANS))
+
+
+def _lower_mtu(site: Site) -> Fault:
+    gateway, _ = _pick_forwarder(site)
+    link = ("ip", "-n", site.fabric.space, "link", "set", gateway)
+    run(*link, "mtu", 1500)
+    return Fault(f"The underlay has an MTU of 1500 on the way to {gateway}, so full-size packets do not fit into VXLAN.",
+                 "`sluice status --all-hosts` reports PATH_MTU, and `sluice tunnels --all-hosts` has the MTU of each tunnel.",
+                 lambda: run(*link, "mtu", UNDERLAY_MTU),
+                 "Sluice tries a larger MTU only after 10 minutes, or when a silent peer returns. "
+                 f"To hurry it: `stop {gateway}; sleep 20; start {gateway}`")
+
+
+def _silence_uplink(site: Site) -> Fault:
+    gateway, _ = _pick_forwarder(site)
+    link = ("ip", "-n", site.fabric.space, "link", "set", gateway)
+    run(*link, "nomaster")
+    return Fault(f"The underlay drops every frame from and to {UPLINK} of {gateway}, which keeps its carrier.",
+                 f"`sluice tunnels --all-hosts` shows that the tunnels of {gateway} are down, and no others.",
+                 lambda: run(*link, "master", "segment"),
+                 "Sluice notices within half a minute. VLANs move back only with `sluice rebalance`.")
+
+
+KINDS: dict[str, Callable[[Site], Fault]] = {
+    "silent-trunk": _silence_trunk, "missing-vlan": _remove_vlan, "silent-uplink": _silence_uplink, "small-mtu": _lower_mtu}
