@@ -7,7 +7,8 @@ import subprocess
 
 from .. import pypi
 from ..netns import inside
-from ..parts import Part
+from ..parts import IS_THOROUGH, Part
+from . import ansible_recipe
 from .trio import Trio
 
 PART = Part(packages=("python3-venv",))
@@ -41,6 +42,8 @@ def run(report):
         report.check("what they have made is there, and what they removed is not",
                      "gw/100" in links and "gw/101" in links and "gw/102" not in links, links)
         _reflection(report, trio, folder)
+        if IS_THOROUGH:
+            ansible_recipe.check(report, trio, folder, os.path.join(_GUIDES, "api-client.md"))
 
 
 def _example(report, trio, folder, kind, number, text, environment):
