@@ -23,10 +23,10 @@ pub struct LearnThread {
 ///
 /// # Errors
 /// The thread cannot be spawned.
-pub fn spawn(shared: Arc<Shared>, plan: &Plan) -> std::io::Result<LearnThread> {
+pub fn spawn(shared: &Arc<Shared>, plan: &Plan) -> std::io::Result<LearnThread> {
     let cpus: Vec<u16> = plan.learner.iter().filter_map(|cpu| u16::try_from(cpu).ok()).collect();
     let stop = Arc::new(AtomicBool::new(false));
-    let stopped = Arc::clone(&stop);
+    let (shared, stopped) = (Arc::clone(shared), Arc::clone(&stop));
     let thread = std::thread::Builder::new().name("sluice-learn".to_owned());
     let thread = thread.spawn(move || {
         if let Err(error) = rte_rs::set_affinity(&cpus) {

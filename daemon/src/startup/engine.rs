@@ -356,8 +356,7 @@ fn assemble(
     shared.observed.lock().file = loaded.file;
 
     let events = events::spawn(Arc::clone(&shared)).map_err(|why| error(&why))?;
-    let learn =
-        mac_learning::spawn(Arc::clone(&shared), &runtime.plan).map_err(|why| error(&why))?;
+    let learn = mac_learning::spawn(&shared, &runtime.plan).map_err(|why| error(&why))?;
     let run = Run::new(Duration::from_millis(clock.wall().0), random_seed()?);
     let leases = Arc::new(LeaseKeeper::new(&shared, run, ticks_per_second));
     let protocol =

@@ -40,8 +40,8 @@ def _run_with(report: Report, count: int) -> int:
         sockets = {f"vm{number}": lab.path(f"vm{number}.sock") for number in range(count)}
         listeners = [held.enter_context(virtio.listen(path)) for path in sockets.values()]
         gateway = Gateway(lab, lab.namespace("gw"), {})
-        gateway.write_node_file({name: {"kind": "vhost-user", "role": "client", "socket": path} for name, path in sockets.items()},
-                                f"workers = {WORKERS}")
+        interfaces = {name: {"kind": "vhost-user", "role": "client", "socket": path} for name, path in sockets.items()}
+        gateway.write_node_file(interfaces, f"workers = {WORKERS}")
         gateway.start(_SITE + access_ports(sockets))
         vms = [held.enter_context(contextlib.closing(virtio.Driver(listener, 0, _RECEIVE_BUFFERS))) for listener in listeners]
         is_up = gateway.wait_link_up(count, PATIENCE)
@@ -71,7 +71,8 @@ def _flood(report: Report, gateway: Gateway, vms: Sequence[virtio.Driver]) -> in
         if not is_settled:
             break
     line, drops = gateway.accounting(), gateway.drops()
-    report.check(f"{offered} broadcasts and their {line['copied']} copies are accounted for after {time.monotonic() - began:.1f} s",
+    took = time.monotonic() - began
+    report.check(f"{offered} broadcasts and their {line['copied']} copies are accounted for after {took:.1f} s",
                  is_settled and line["copied"] == offered * (len(vms) - 2), line)
     reasons = {reason for reason, _ in drops}
     report.check("no buffer was lacking: all drops are for full rings", reasons == {"tx_full"}, reasons)
@@ -84,7 +85,8 @@ def _pass_full_vms(report: Report, gateway: Gateway, vms: Sequence[virtio.Driver
     vms[1].send(_broadcast(1))
     is_settled = _settle(gateway, offered)
     arrived = [_drain(vm) for vm in vms]
-    report.check("one more broadcast reaches every VM that has emptied its ring", is_settled and set(arrived[::2]) == {1}, arrived)
+    report.check("one more broadcast reaches every VM that has emptied its ring",
+                 is_settled and set(arrived[::2]) == {1}, arrived)
     return sum(arrived)
 
 
