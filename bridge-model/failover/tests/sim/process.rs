@@ -209,7 +209,7 @@ impl Process {
         match rebalancer.handle(io.own, state, &self.overview) {
             Step::Wait => {}
             Step::Propose(next) => {
-                io.outputs.push(Output::Propose(Box::new(replicated::Action::Grant(next))))
+                io.outputs.push(Output::Propose(Box::new(replicated::Action::Grant(next))));
             }
             Step::Finish => return,
         }
