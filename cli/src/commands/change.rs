@@ -86,7 +86,7 @@ impl<'a> Change<'a> {
                 confirm_timeout,
                 ..update.clone()
             });
-            return identity.call(client, task, config.update_resource(request)).await;
+            return identity.call(client, task, Box::pin(config.update_resource(request))).await;
         }
         let steps = steps.into_iter().map(|step| batch_change_request::Step { step: Some(step) });
         let request = identity.request(BatchChangeRequest {
@@ -98,7 +98,7 @@ impl<'a> Change<'a> {
             force,
             confirm_timeout,
         });
-        identity.call(client, task, config.batch_change(request)).await
+        identity.call(client, task, Box::pin(config.batch_change(request))).await
     }
 
     /// Prints the answer, with the notes about unrelated objects collapsed.
