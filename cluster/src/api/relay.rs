@@ -254,7 +254,7 @@ mod tests {
     async fn relayed_streams_are_limited_and_end_with_their_client_or_the_api() {
         let backend = FakeMember::new();
         backend.replace(|state| {
-            state.members = Members::new([member(2, "gw-b", MemberRole::Host)], [])
+            state.members = Members::new([member(2, "gw-b", MemberRole::Host)], []);
         });
         let stopping = watch::Sender::new(false);
         let relay = Relay::new(Arc::new(backend), Routes::default(), stopping.subscribe());

@@ -147,7 +147,7 @@ fn combine(
     for host in hosts {
         match views.get(host) {
             Some(View::Running(conditions)) => {
-                seen.extend(conditions.get(&name).into_iter().flatten())
+                seen.extend(conditions.get(&name).into_iter().flatten());
             }
             None if *host == own => seen.extend(&seen_here),
             Some(View::Silent) => {
