@@ -33,6 +33,11 @@ impl Pings {
         Self { requests, pending: BTreeMap::new() }
     }
 
+    /// Whether a round waits for replies, whose times include every sleep of the thread.
+    pub(super) fn is_waiting(&self) -> bool {
+        !self.pending.is_empty()
+    }
+
     /// Begins the requested rounds. `egress` has `None` for each link that is down.
     pub(super) fn begin(
         &mut self,

@@ -29,7 +29,7 @@ use crate::drivers::failover::LeaseKeeper;
 use crate::state::clock::Clock;
 use crate::state::protocols::{ProtocolState, ProtocolView, Statistics};
 
-/// Maximum sleep during a switchover, announcements or shutdown.
+/// Maximum sleep during a switchover, announcements, pings or shutdown.
 const SLEEP: Duration = Duration::from_millis(1);
 /// Maximum sleep on a host without an underlay.
 const SLEEP_IDLE: Duration = Duration::from_millis(10);
@@ -354,7 +354,10 @@ impl Thread {
         let has_protocols = !self.facts.table.links.is_empty()
             || !self.lags.is_empty()
             || !self.facts.suppress.is_empty();
-        let longest = if !self.relay.is_empty() || !self.transmitter.announcements.is_empty() {
+        let is_urgent = !self.relay.is_empty()
+            || !self.transmitter.announcements.is_empty()
+            || self.underlay.pings.is_waiting();
+        let longest = if is_urgent {
             SLEEP
         } else if has_protocols {
             self.poll_interval

@@ -39,7 +39,7 @@ pub(super) struct Underlay {
     idle_hosts: Arc<BTreeSet<Name>>,
     pub(super) conflicts: Vec<Conflict>,
     reports: mpsc::Sender<Report>,
-    pings: Pings,
+    pub(super) pings: Pings,
 }
 
 impl Underlay {
