@@ -159,12 +159,12 @@ class Scene:
         gateway.cli("support-bundle", archive, timeout=8 * PATIENCE)
         with tarfile.open(archive) as bundle:
             files = {one.name.partition("/")[2]: data.read().decode() for one in bundle if (data := bundle.extractfile(one))}
+        views = [files.get(name, "") for name in ("daemon/fabric-remote-macs.txt", "frr/bgp-evpn.txt")]
         report.check("the support bundle has the fabric and FRR's view of it",
-                     all(numbered.address(_SINGLE) in files.get(name, "") for name in ("daemon/fabric-remote-macs.txt", "frr/bgp-evpn.txt")),
-                     files["contents.txt"])
+                     all(numbered.address(_SINGLE) in view for view in views), files["contents.txt"])
+        configuration = files.get("frr/running-config.txt", "")
         report.check("and FRR's configuration without its password",
-                     "password [redacted]" in files.get("frr/running-config.txt", "") and "PLANTED" not in "".join(files.values()),
-                     files.get("frr/running-config.txt"))
+                     "password [redacted]" in configuration and "PLANTED" not in "".join(files.values()), configuration)
 
     def anycast(self) -> None:
         def is_reported() -> list[bool]:

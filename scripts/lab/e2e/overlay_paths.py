@@ -84,7 +84,8 @@ class Scene:
             done = self.gateways[0].cli("ping", target, "-c", "1", "-W", "500ms", "-o", "json", *options, check=False)
             paths = json.loads(done.stdout or "{}").get("paths", [])
             self.last_ping = done.stdout + done.stderr
-            return done.returncode == code and [path["results"][0]["outcome"].removeprefix("OUTCOME_") for path in paths] == outcomes
+            found = [path["results"][0]["outcome"].removeprefix("OUTCOME_") for path in paths]
+            return (found, done.returncode) == (outcomes, code)
         return bool(wait_until(holds, PATIENCE, 0.2))
 
     def all_flows_arrive(self) -> bool:
