@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from ..netns import PATIENCE, wait_until
 from ..netns import run as run_command
 from ..parts import IS_THOROUGH
-from . import safety_net
+from . import safety_net, terminal_output
 from .trio import NAMES, WITNESS, Trio
 
 BRIDGE = "bridges:\n  - {name: %s}\n"
@@ -28,6 +28,7 @@ def run(report):
         _same_request(report, trio)
         _author(report, trio)
         safety_net.check_changes(report, trio)
+        terminal_output.check(report, trio.gateways["gw-a"])
         _trial(report, trio)
         report.title("A cluster: members that die")
         _everyone_restarts(report, trio)
