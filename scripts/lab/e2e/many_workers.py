@@ -11,7 +11,6 @@ from .. import virtio
 from ..gateway import Gateway
 from ..netns import PATIENCE, Lab, wait_until
 from ..report import Report
-from .interfaces import access_ports
 
 # ./scripts/soak raises both. With two numbers of VMs, the memory of the two runs is compared.
 WORKERS = int(os.environ.get("SLUICE_LAB_WORKERS", "4"))
@@ -21,7 +20,9 @@ _ROUNDS = 3
 # A VM's whole transmit ring, and so a full burst for its worker.
 _BURST = 64
 _RECEIVE_BUFFERS = 16
-_SITE = "hosts: [{name: gw-a}]\nbridges: [{name: web}]\n"
+_SITE = "hosts: [{name: gw-a}]\nbridges: [{name: web}]\naccessPorts:\n"
+# Loop probes would take room in the VMs' rings.
+_PORT = "  - {{name: {0}, bridge: web, host: gw-a, interface: {0}, loopProbes: false}}\n"
 
 
 def run(report: Report) -> None:
@@ -41,8 +42,8 @@ def _run_with(report: Report, count: int) -> int:
         listeners = [held.enter_context(virtio.listen(path)) for path in sockets.values()]
         gateway = Gateway(lab, lab.namespace("gw"), {})
         interfaces = {name: {"kind": "vhost-user", "role": "client", "socket": path} for name, path in sockets.items()}
-        gateway.write_node_file(interfaces, f"workers = {WORKERS}")
-        gateway.start(_SITE + access_ports(sockets))
+        gateway.write_node_file(interfaces, f"workers = {WORKERS}\ncores = {sorted(os.sched_getaffinity(0))[:2]}")
+        gateway.start(_SITE + "".join(map(_PORT.format, sockets)))
         vms = [held.enter_context(contextlib.closing(virtio.Driver(listener, 0, _RECEIVE_BUFFERS))) for listener in listeners]
         is_up = gateway.wait_link_up(count, PATIENCE)
         polled = [len(worker.get("interfaces", [])) for worker in gateway.json("status", check=False)["workers"]]
