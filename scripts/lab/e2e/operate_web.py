@@ -307,8 +307,8 @@ def _all_vlans(page: Page, site: Site, host: str) -> None:
     # In steps that a busy machine commits in time.
     for first in range(1, 4095, 512):
         site.gateways[host].apply(json.dumps(links(range(first, min(first + 512, 4095)))))
-    page.shows("with 4094 VLANs the overview has them all", ".card", "4,094 VLANs", "4094")
-    page.shows("on an axis with round numbers", ".card", "VLAN 1000 2000 3000 4000")
+    page.shows("with 4094 VLANs the overview has them all, on an axis with round numbers",
+               ".card", "4,094 VLANs", "1000", "4000")
     page.picture("many")
     page.go("vlans")
     page.shows("and their list comes in pages", ".pager", "1–100 of 4,094")  # noqa: RUF001

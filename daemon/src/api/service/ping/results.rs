@@ -33,7 +33,7 @@ fn failed(outcome: Outcome, message: String, remedy: String) -> PingResult {
 fn no_route(to: IpAddr, links_down: &[Name]) -> PingResult {
     let down: Vec<&str> = links_down.iter().map(Name::as_str).collect();
     let (message, remedy) = if down.is_empty() {
-        (format!("no route to {to}"), "Add one to the host's `routes`, or to its control plane.")
+        (format!("no route to {to}"), "Check the host's `routes`, or `sluice fabric routes`.")
     } else {
         let message = format!("no route to {to}, and no carrier on {}", down.join(", "));
         (message, "Check the cable and the switch port, and then the host's `routes`.")
