@@ -313,6 +313,7 @@ fn eal_options(plan: &Plan) -> EalOptions {
         // run.
         pci: if plan.memory.pages == Pages::Hugepages { Pci::OnDemand } else { Pci::Ignore },
         file_prefix: Some(plan.file_prefix.clone()),
+        is_overcommitted: plan.is_overcommitted(),
     }
 }
 

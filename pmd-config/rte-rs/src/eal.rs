@@ -54,6 +54,9 @@ pub struct EalOptions {
     /// Prefix that separates this process's files from those of other DPDK processes. `None` derives it from the
     /// process ID.
     pub file_prefix: Option<String>,
+    /// Whether several workers share a CPU. In DPDK's default pools, every thread then spins behind one that was
+    /// preempted in the middle of taking or returning buffers. Relaxed tail sync avoids that, at some cost for each call.
+    pub is_overcommitted: bool,
 }
 
 impl EalOptions {
@@ -65,6 +68,7 @@ impl EalOptions {
             pci: Pci::Ignore,
             dma: DmaAddresses::Automatic,
             file_prefix: None,
+            is_overcommitted: false,
         }
     }
 }
@@ -208,6 +212,9 @@ fn arguments(options: &EalOptions) -> Result<Vec<CString>, EalError> {
         Pci::Ignore => args.push("--no-pci".to_owned()),
         // An allow-list that matches nothing: DPDK scans the bus and probes no device.
         Pci::OnDemand => args.push("--allow=ffff:ff:1f.7".to_owned()),
+    }
+    if options.is_overcommitted {
+        args.push("--mbuf-pool-ops-name=ring_mt_rts".to_owned());
     }
     if options.dma == DmaAddresses::Physical {
         args.push("--iova-mode=pa".to_owned());

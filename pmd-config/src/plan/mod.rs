@@ -75,6 +75,12 @@ impl Plan {
         order
     }
 
+    /// Whether some CPU has more than one worker.
+    pub fn is_overcommitted(&self) -> bool {
+        let cpus: CpuSet = self.workers.iter().map(|worker| worker.cpu).collect();
+        cpus.len() < self.workers.len()
+    }
+
     /// The largest MTU that the buffers hold.
     pub fn mtu_max(&self) -> u16 {
         self.pools.iter().map(PlannedPool::mtu_max).min().unwrap_or_default()

@@ -177,8 +177,9 @@ fn workers_key_sets_the_count_and_shares_cpus_if_it_must() {
     );
 
     let crowded = format!("cores = '1,2'\nworkers = 3\n{}", vms(1, false));
-    let workers = planned(&fake, &crowded).workers;
-    let placed: Vec<_> = workers.iter().map(|worker| (worker.cpu, worker.share)).collect();
+    let plan = planned(&fake, &crowded);
+    assert!(plan.is_overcommitted() && !planned(&fake, "cores = '1,2'").is_overcommitted());
+    let placed: Vec<_> = plan.workers.iter().map(|worker| (worker.cpu, worker.share)).collect();
     assert_eq!(placed, [1, 2, 1].map(|cpu| (cpu, Share::Shared)));
     assert_eq!(advice(&fake, &crowded), ["remove workers =, or name more CPUs in cores ="]);
 
