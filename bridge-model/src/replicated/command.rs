@@ -268,7 +268,7 @@ pub enum Refusal {
     TrialNotOver(PendingConfirm),
     /// The revision is not in the history.
     #[error(
-        "revision {revision} is not in the history, which holds revisions {oldest} to {newest}"
+        "revision {revision} is not in the history, which runs from {oldest} to {newest} with gaps: see `sluice history`"
     )]
     RevisionUnknown {
         /// The requested revision.
