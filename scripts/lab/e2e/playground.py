@@ -126,12 +126,14 @@ def run(report: Report) -> None:
         second.check_port_closed(report)
 
         _commands(report, first)
-        first.run("fault missing-vlan")
         _web(report, first, second)
         with Browser(lab, desk) as browser:
             browser.open(first.url)
-            _fault(report, first)
             _fail_over(report, first, Page(report, browser))
+        # The fault takes as long to show as the restarted gateway takes to become a backup.
+        _fault(report, first)
+        first.check_shows(report, "`sluice rebalance` gives each gateway three VLANs", "sluice rebalance --yes; map",
+                          r"gw-a forwards VLANs \d+,\d+,\d+\n +gw-b forwards VLANs \d+,\d+,\d+\n")
         first.run("on vm10 setsid --fork sleep 1000")
         first.check_removal(report, "the first is left with `exit`", lambda: first.terminal.type("exit 3\n"))
         first.check_port_closed(report)
@@ -171,6 +173,7 @@ def _web(report, play, other):
 
 
 def _fault(report, play):
+    play.check_shows(report, "a hidden fault is planted", "fault missing-vlan", "has just broken")
     play.check_shows(report, "Sluice finds the hidden fault", "sluice status --all-hosts", "VLAN_MISSING")
     play.check_shows(report, "`reveal` names it", "reveal", r"VLAN \d0 is missing on the switch port")
     vid = re.search(r"Repaired: VLAN (\d+)", play.run("repair"))[1]
@@ -188,5 +191,3 @@ def _fail_over(report, play, page):
     page.shows(f"and that {victim} does not answer", f'[data-host="{victim}"]', "no answer")
     play.run(f"start {victim}")
     play.check_shows(report, "the ping passes again", "on server10 ping -c 1 -W 2 vm10", " 1 received")
-    play.check_shows(report, "`sluice rebalance` gives each gateway three VLANs", "sluice rebalance --yes; map",
-                     r"gw-a forwards VLANs \d+,\d+,\d+\n +gw-b forwards VLANs \d+,\d+,\d+\n")
