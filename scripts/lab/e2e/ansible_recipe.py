@@ -24,7 +24,9 @@ def check(report: Report, trio: Trio, folder: str, guide: str) -> None:
             ("a second run changes nothing", [], 0, {"vlanLinks/gw/300"}),
             ("an empty variable removes only Ansible's objects", ["-e", '{"site": {"bridges": []}}'], 1, set())):
         done = subprocess.run(
-            ["ip", "netns", "exec", trio.spaces["gw-b"], "env", f"ANSIBLE_HOME={folder}", "LC_ALL=C.UTF-8", playbook,
-             "play.yaml", *options], cwd=folder, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=300, check=False)
-        report.check(f"Ansible: {what}", done.returncode == 0 and f"changed={changed}" in done.stdout and links() == before | added,
+            ["ip", "netns", "exec", trio.spaces["gw-b"], "env", f"ANSIBLE_HOME={folder}", "LC_ALL=C.UTF-8",
+             playbook, "play.yaml", *options],
+            cwd=folder, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=300, check=False)
+        report.check(f"Ansible: {what}",
+                     done.returncode == 0 and f"changed={changed}" in done.stdout and links() == before | added,
                      f"{done.stdout}{done.stderr}{links()}")
