@@ -5,6 +5,7 @@ import json
 import os
 from concurrent.futures import ThreadPoolExecutor
 
+from .. import timers
 from ..capture import Port
 from ..fabric import Fabric
 from ..gateway import Gateway, object_name
@@ -26,7 +27,8 @@ def site(fabric, bfd=None):
     ports = "\n".join(f"  - {{name: p-{name}, bridge: web, host: {name}, interface: guest}}"
                       for name in NAMES)
     liveness = f", bfd: {bfd}" if bfd else ""
-    return (f"hosts:\n{hosts}\n"
+    failover = f"failover: {json.dumps(timers.FAILOVER)}\n" if timers.FAILOVER else ""
+    return (f"{failover}hosts:\n{hosts}\n"
             "tunnelZones:\n"
             f"  - {{name: dc, kind: vxlan{liveness}, hosts: [{', '.join(NAMES)}]}}\n"
             f"bridges:\n  - {{name: web, vni: {VNI}}}\n"
