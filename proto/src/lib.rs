@@ -11,6 +11,7 @@ pub mod failure;
 pub mod field;
 pub mod limits;
 pub mod messages;
+mod released;
 pub mod replicated;
 pub mod resource;
 

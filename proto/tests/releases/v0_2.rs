@@ -166,3 +166,10 @@ exhaustive! {
     v1::frame_trace::Verdict { Answered, Consumed, Dropped, Forwarded, Unspecified }
     v1::trace_copy::Kind { ExternalVtep, FloodGroup, Host, Port, Unspecified }
 }
+
+#[test]
+fn program_of_0_2_0_keeps_restore_responses_in_a_set() {
+    let response = |revision| v1::RestoreResponse { revision, ..Default::default() };
+
+    assert_eq!(std::collections::HashSet::from([1, 2, 1].map(response)).len(), 2);
+}
