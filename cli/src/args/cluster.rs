@@ -79,9 +79,6 @@ pub(crate) enum Cluster {
         /// Also change and remove objects that have an owner
         #[arg(long)]
         force: bool,
-        /// Do not ask on a terminal
-        #[arg(short, long)]
-        yes: bool,
     },
     /// Compare the replicated state of all members; exit code 12 if they differ
     Hash,

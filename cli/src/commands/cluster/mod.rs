@@ -40,8 +40,8 @@ pub(super) async fn run<W: Write>(
             ca::rotate(client, step.to_api(), out).await
         }
         Cluster::Snapshot { file } => state::snapshot(client, &file, out).await,
-        Cluster::Restore { file, dry_run, force, yes } => {
-            restore::run(client, &file, restore::Options { dry_run, force, yes }, out).await
+        Cluster::Restore { file, dry_run, force } => {
+            restore::run(client, &file, restore::Options { dry_run, force }, out).await
         }
         Cluster::Hash => state::hash(client, out).await,
     }

@@ -10,7 +10,6 @@ use proto::v1::{RestoreResponse, SnapshotChunk};
 use tokio_stream::StreamExt as _;
 
 use super::super::apply::differences_text;
-use super::super::confirm::{confirm, is_interactive};
 use super::super::{DOCUMENT_BYTES_MAX, request};
 use super::state::DIGEST_BYTES;
 use crate::client::Client;
@@ -26,10 +25,9 @@ const CHUNK_BYTES: usize = 256 << 10;
 pub(super) struct Options {
     pub(super) dry_run: bool,
     pub(super) force: bool,
-    pub(super) yes: bool,
 }
 
-/// Restores the site. On a terminal, shows the plan and asks first.
+/// Restores the site, and lists what has changed.
 pub(super) async fn run<W: Write>(
     client: &Client,
     file: &Path,
@@ -38,23 +36,8 @@ pub(super) async fn run<W: Write>(
 ) -> Result<Exit, Failure> {
     let content = read(file)?;
     let task = format!("restore {}", file.display());
-    let mut shown = String::new();
-    if !options.dry_run && !options.yes && out.format.is_text() && is_interactive() {
-        let plan = send(client, &task, &content, Options { dry_run: true, ..options }).await?;
-        if plan.differences > 0 {
-            shown = differences_text(&plan.changes, &[], out.colour);
-            out.raw(&differences_text(&plan.changes, &plan.notes, out.colour))?;
-            confirm(&format!("This changes {}. Restore it?", objects(&plan)))?;
-        }
-    }
     let answer = send(client, &task, &content, options).await?;
-    // List the differences again only if the site has changed since the plan.
-    let is_shown = !shown.is_empty() && shown == differences_text(&answer.changes, &[], out.colour);
-    let list = if is_shown {
-        String::new()
-    } else {
-        differences_text(&answer.changes, &answer.notes, out.colour)
-    };
+    let list = differences_text(&answer.changes, &answer.notes, out.colour);
     let (revision, objects) = (answer.revision, objects(&answer));
     let text = if options.dry_run {
         format!("{list}{objects} would change; nothing was changed (--dry-run)\n")
