@@ -97,10 +97,8 @@ impl Rebalancer {
             !one.vids.is_empty()
         });
         let timing = Timing::of(current.failover);
-        let pause = if is_first {
-            timing.switchover_follow()
-        } else if has_moved && !self.pending.is_empty() {
-            // The next generation would end the old forwarder's relay.
+        let pause = if (is_first || has_moved) && !self.pending.is_empty() {
+            // The next generation would end the old forwarder's relay, also that of a drain just before the rebalance.
             timing.switchover_relay() + timing.switchover_accept()
         } else {
             timing.switchover_complete()

@@ -198,6 +198,7 @@ fn r7_hosts_swap_vlans_in_two_switchovers_that_do_not_overlap() {
 
     assert_eq!(moves(&plan), ["1-5 gw-1>gw-2", "6-10 gw-2>gw-1"]);
     assert!(plan.hints[0].contains("preferred trunk"), "{:?}", plan.hints);
+    assert!(steps[0] > Timing::default().switchover_relay(), "{steps:?}");
     assert!(steps[1] > steps[0] + Timing::default().switchover_relay(), "{steps:?}");
     assert_eq!((cluster.counts(1..=5), cluster.counts(6..=10)), ([0, 5, 0], [5, 0, 0]));
 }
