@@ -16,6 +16,7 @@ use cluster_security::Caller;
 use futures_util::future::join_all;
 use proto::failure::Failure;
 use proto::v1::{self, ErrorReason};
+use tokio::time::Instant;
 
 use self::placement::{Placement, is_bound};
 use super::LocalHost;
@@ -231,10 +232,16 @@ impl Surveyor {
         if !is_asked {
             return reported(&host.name, report);
         }
+        let asked_at = Instant::now();
+        // A host that has reported since it was asked is only busy.
+        let is_alive = || {
+            let reports = self.backend.reports();
+            reports.get(&host.name).is_some_and(|heard| heard.age < asked_at.elapsed())
+        };
         match self.call::<v1::Status>(caller, host, GET_STATUS, Vec::new()).await {
             Ok(status) => View::Running(by_resource(&host.name, status.conditions)),
             Err(error) => match Failure::from_status(&error).map(|failure| failure.reason) {
-                Some(ErrorReason::MemberUnreachable) => View::Silent,
+                Some(ErrorReason::MemberUnreachable) if !is_alive() => View::Silent,
                 _ => reported(&host.name, report),
             },
         }

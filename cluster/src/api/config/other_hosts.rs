@@ -108,7 +108,7 @@ async fn ask(
     request: Bytes,
 ) -> Result<v1::CheckOnHostResponse, String> {
     let no_answer = || "it does not answer".to_owned();
-    if backend.reports().get(&member.name).is_some_and(|heard| heard.age >= SILENCE) {
+    if backend.reports().get(&member.name).is_none_or(|heard| heard.age >= SILENCE) {
         return Err(no_answer());
     }
     // The request carries a change that this member has already authorised.
