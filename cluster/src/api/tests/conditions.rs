@@ -101,13 +101,15 @@ async fn silent_host_marks_its_objects_and_is_not_called() {
 #[tokio::test]
 async fn unreachable_host_is_silent_and_one_that_refuses_is_known_by_its_report() {
     let served = pair().await;
-    hear(&served, "gw-b", vec![found(Severity::Error, "LINK_DOWN", "trunks/b")], Duration::ZERO);
+    let (before_the_call, since_the_call) = (SILENCE / 2, Duration::ZERO);
 
-    for (error, expected) in [
-        (ErrorReason::MemberUnreachable, "MEMBER_SILENT "),
-        (ErrorReason::UpgradeRequired, "LINK_DOWN gw-b"),
-        (ErrorReason::Overloaded, "LINK_DOWN gw-b"),
+    for (error, reported, expected) in [
+        (ErrorReason::MemberUnreachable, before_the_call, "MEMBER_SILENT "),
+        (ErrorReason::MemberUnreachable, since_the_call, "LINK_DOWN gw-b"),
+        (ErrorReason::UpgradeRequired, before_the_call, "LINK_DOWN gw-b"),
+        (ErrorReason::Overloaded, before_the_call, "LINK_DOWN gw-b"),
     ] {
+        hear(&served, "gw-b", vec![found(Severity::Error, "LINK_DOWN", "trunks/b")], reported);
         answer(&served, "gw-b", Err(error));
         assert_eq!(shown(&served, "trunks/b").await, [expected]);
     }
