@@ -73,7 +73,8 @@ def _management(gateway: Appliance) -> None:
     # The order of a boot is chance. vfio-pci accepts a NIC without an override only if it has been given the model's ID.
     address = vm.hardware.address(_MANAGEMENT)
     done = vm.attempt(f"cd /sys/bus/pci; echo {address} > drivers/igb/unbind; "
-                      f"if echo {address} > drivers/vfio-pci/bind; then echo taken; fi; echo {address} > drivers_probe; udevadm settle")
+                      f"if echo {address} > drivers/vfio-pci/bind; then echo taken; fi; "
+                      f"echo {address} > drivers_probe; udevadm settle")
     gateway.check("and vfio-pci does not take it even while it has no driver",
                   "taken" not in done.stdout and vm.driver(_MANAGEMENT) == "igb", done)
 

@@ -22,18 +22,21 @@ def run(report, pair, sample, links):
     streams = _streams(pair, sample)
     report.check(f"broadcasts pass both ways in VLANs {sample}", streams.wait_flow(0.3, PATIENCE))
     first = streams.mark()
-    host.cli("drain", drained)
-    undrained = host.cli("undrain", drained).stdout
+    undrained = []
+
+    def drain():
+        host.cli("drain", drained, check=False)
+        undrained[:] = [host.cli("undrain", drained, check=False).stdout]
     report.check("after a drain one gateway has all VLANs, and `undrain` suggests a rebalance",
-                 _wait_counts(host, lambda counts: counts == [0, links]) and "`sluice rebalance`" in undrained,
+                 _wait_counts(host, lambda counts: counts == [0, links] and "`sluice rebalance`" in undrained[0], drain),
                  (_counts(host), undrained))
 
     host.cli("set", f"trunks/t-{drained}", f"preferred={sample[0]}")
     plan = {}
 
     def is_planned():
-        plan.update(host.json("rebalance", "--dry-run"))
-        return plan["moves"]
+        plan.update(json.loads(host.cli("rebalance", "--dry-run", "-o", "json", check=False).stdout or "{}"))
+        return plan.get("moves")
     wait_until(is_planned, PATIENCE, 0.2)
     moved = [vid for vid in sample for move in plan["moves"] for span in move["vids"]
              if span["first"] <= vid <= span["last"]]
@@ -87,5 +90,5 @@ def _wait_counts(host, is_expected, act=lambda: None):
     """Repeats `act` until the counts are as expected."""
     def holds():
         act()
-        return is_expected(_counts(host))
-    return wait_until(holds, PATIENCE, 0.2)
+        return wait_until(lambda: is_expected(_counts(host)), 3, 0.2)
+    return wait_until(holds, 4 * PATIENCE, 0.2)

@@ -7,7 +7,7 @@ import subprocess
 import termios
 
 from ..gateway import Gateway
-from ..netns import PATIENCE
+from ..netns import PATIENCE, wait_until
 from ..report import Report
 
 _COLUMNS = 80
@@ -34,7 +34,7 @@ def check(report: Report, gateway: Gateway) -> None:
         lines = on_terminal(gateway, line)
         report.check(f"`sluice {line}` fits a terminal of {_COLUMNS} columns",
                      len(lines) > 1 and max(map(len, lines)) <= _COLUMNS, "\n".join(lines))
-    gateway.cli("create", "bridge", "z-live", "vni=7777", check=False)
+    wait_until(lambda: gateway.apply("bridges: [{name: z-live, vni: 7777}]", check=False).returncode == 0, PATIENCE, 0.2)
     refused = gateway.cli("create", "bridge", "a-new", "vni=7777", check=False)
     report.check("a VNI that is in use is the fault of the new bridge",
                  "give bridges/a-new another vni" in refused.stderr, refused)
