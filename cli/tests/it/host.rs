@@ -94,7 +94,7 @@ fn missing_daemon_or_unparsable_output_is_reported() {
 
     let outcome = InstallDir::with_daemon().check(&[], &[("SIGNAL", "9")]);
     assert_eq!(outcome.code, 1);
-    assert!(outcome.stderr.contains("on a signal"), "{}", outcome.stderr);
+    assert!(outcome.stderr.contains("by a signal"), "{}", outcome.stderr);
 }
 
 const PLAN: &str = r#"{"fingerprint": "f1", "steps": ["load vfio-pci", "start sluiced.service"],
