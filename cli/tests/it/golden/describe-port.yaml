@@ -33,6 +33,7 @@ resource:
     nativeVid: 10
     tpid: 33024
     admin: ADMIN_STATE_UP
+    preferred: []
     nativeEgress: NATIVE_EGRESS_UNSPECIFIED
     bpduGuard: false
     rootGuard: false
@@ -62,4 +63,5 @@ port:
     received: 3100.5
     sent: 20.0
     dropped: 0.5
+  description: to leaf 1
 referrers: []

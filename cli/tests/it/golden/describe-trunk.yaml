@@ -35,6 +35,7 @@ resource:
     allowed: []
     tpid: 33024
     admin: ADMIN_STATE_UP
+    preferred: []
     nativeEgress: NATIVE_EGRESS_UNSPECIFIED
     bpduGuard: false
     rootGuard: false

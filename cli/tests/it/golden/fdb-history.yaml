@@ -25,6 +25,7 @@ entries:
   mac: "52:54:00:00:00:01"
   port: p1
   origin: ORIGIN_UNSPECIFIED
+  controller: ""
 completeSince: "2026-11-18T11:06:40+00:00"
 omitted: "1"
 missed: "1200"

@@ -32,6 +32,7 @@ trunk:
   nativeVid: 10
   tpid: 33024
   admin: ADMIN_STATE_UP
+  preferred: []
   nativeEgress: NATIVE_EGRESS_UNSPECIFIED
   bpduGuard: false
   rootGuard: false

@@ -33,6 +33,7 @@ resources:
     nativeVid: 10
     tpid: 33024
     admin: ADMIN_STATE_UP
+    preferred: []
     nativeEgress: NATIVE_EGRESS_UNSPECIFIED
     bpduGuard: false
     rootGuard: false
@@ -74,6 +75,7 @@ resources:
     allowed: []
     tpid: 33024
     admin: ADMIN_STATE_UP
+    preferred: []
     nativeEgress: NATIVE_EGRESS_UNSPECIFIED
     bpduGuard: false
     rootGuard: false

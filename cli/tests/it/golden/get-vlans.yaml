@@ -9,6 +9,7 @@ vlans:
   trunks:
   - trunk0
   nativeOn: []
+  forwarder: gw-a
   forwardingTrunks:
   - trunk0
   accessPorts:

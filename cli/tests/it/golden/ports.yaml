@@ -22,6 +22,7 @@ ports:
     received: 3100.5
     sent: 20.0
     dropped: 0.5
+  description: to leaf 1
 - name: accessPorts/p1
   role: ROLE_ACCESS
   state: STATE_LINK_DOWN
@@ -34,5 +35,6 @@ ports:
   droppedPackets: "0"
   macEntries: "0"
   forwardingVids: []
+  description: ""
 revision: "57"
 nextPageToken: ""
