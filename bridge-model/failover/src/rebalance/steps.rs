@@ -11,10 +11,10 @@ use bridge_model::topology::VlanSet;
 use bridge_model::types::Name;
 
 use super::{Move, obstacles};
-use crate::Timing;
 use crate::assignment::{next_assignment, segments};
 use crate::lease::PeerView;
 use crate::member::Overview;
+use crate::{Timing, vids};
 
 /// The caller's next action.
 #[derive(Debug, PartialEq, Eq)]
@@ -97,9 +97,11 @@ impl Rebalancer {
             !one.vids.is_empty()
         });
         let timing = Timing::of(current.failover);
-        let pause = if (is_first || has_moved) && !self.pending.is_empty() {
+        let pause = if !self.pending.is_empty() && has_switchover(state) {
             // The next generation would end the old forwarder's relay, also that of a drain just before the rebalance.
             timing.switchover_relay() + timing.switchover_accept()
+        } else if is_first {
+            timing.switchover_follow()
         } else {
             timing.switchover_complete()
         };
@@ -169,4 +171,14 @@ impl Rebalancer {
         });
         ready.collect()
     }
+}
+
+/// Whether the current assignment has changed the DF of a linked VLAN, so that its old forwarder may still relay.
+fn has_switchover(state: &Replicated) -> bool {
+    let Some(assignments) = state.assignments.as_deref() else { return false };
+    let moved = vids::of_groups(assignments, |_, group| {
+        group.previous.is_some_and(|was| was.designated != group.pair.designated)
+    });
+    let index = state.topology.index();
+    moved.iter().any(|(gateway, vids)| index.link_count(gateway, vids) > 0)
 }

@@ -198,9 +198,23 @@ fn r7_hosts_swap_vlans_in_two_switchovers_that_do_not_overlap() {
 
     assert_eq!(moves(&plan), ["1-5 gw-1>gw-2", "6-10 gw-2>gw-1"]);
     assert!(plan.hints[0].contains("preferred trunk"), "{:?}", plan.hints);
-    assert!(steps[0] > Timing::default().switchover_relay(), "{steps:?}");
     assert!(steps[1] > steps[0] + Timing::default().switchover_relay(), "{steps:?}");
     assert_eq!((cluster.counts(1..=5), cluster.counts(6..=10)), ([0, 5, 0], [5, 0, 0]));
+}
+
+#[test]
+fn r7_first_step_waits_for_the_relay_only_after_a_switchover() {
+    let relay = Timing::default().switchover_relay();
+    let mut cluster = Cluster::new("lease", &["", "", ""], 60);
+    cluster.drain_and_undrain(&[1]);
+    let after_undrain = cluster.run(&cluster.plan());
+    cluster.configure("lease", &[", preferred: all", "", ""], 60);
+    cluster.drain(2);
+
+    let after_drain = cluster.run(&cluster.plan());
+
+    assert!(after_undrain[0] < relay, "{after_undrain:?}");
+    assert!(after_drain[0] > relay, "{after_drain:?}");
 }
 
 #[test]
