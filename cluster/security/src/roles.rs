@@ -95,7 +95,7 @@ mod tests {
     fn viewers_may_call_exactly_the_read_only_methods() {
         for path in public_methods().iter().filter(|path| path.starts_with("/sluice.v1.")) {
             let method = path.rsplit('/').next().unwrap();
-            let reads = ["Get", "List", "Export", "Watch", "Wait", "HashState", "Trace"];
+            let reads = ["Get", "List", "Export", "Watch", "Wait", "HashState", "Trace", "Check"];
             let reads = reads.iter().any(|verb| method.starts_with(verb));
 
             assert_eq!(required_role(path) == Some(Viewer), reads, "{path}");

@@ -121,9 +121,10 @@ vlanLinks:
 
 #[test]
 fn first_removal_from_a_trunk_admits_no_underlay_or_transit_vlan() {
-    for (gateway, expected) in
-        [("{name: gw}", "1-19,21-39,41-4094"), ("{name: gw, transit: true}", "10,21")]
-    {
+    for (gateway, expected) in [
+        ("{name: gw}", "1-19,21-39,41-4094"),
+        ("{name: gw, mode: stp-transparent, transit: true}", "10,21"),
+    ] {
         let site = site::parse_objects("test", &LINKED.replace("{name: gw}", gateway)).unwrap();
         let trunk = Object::Trunk(site.trunks.get("t").unwrap().clone());
         let typed = vec![Assignment::parse("allowed-=20").unwrap()];
