@@ -59,7 +59,7 @@ const SHOW: &[Habit] = &[
     ),
     habit("NVe|VXlan VNI", "get bridges", BRIEF),
     habit("NVe|VXlan|BFD", "tunnels", &[("PEers|VTep|NEIghbors", ""), ("DETail", "-o wide")]),
-    habit("LOGging", "events", &[("LAst", "--limit=")]),
+    habit("LOGging|LOGS", "events", &[("LAst", "--limit=")]),
     habit("IP|IPV6 INTerface|ARP|NEIghbors", "underlay", BRIEF),
     habit("IP|IPV6 ROute", "get hosts", &[]),
     habit("ARP", "underlay", &[]),
@@ -82,7 +82,7 @@ const FLUSH_SCOPES: [&str; 6] =
 const READERS: [&str; 7] =
     ["status", "tunnels", "underlay", "drops", "events", "history", "fabric"];
 /// Words that mean the same without `show`, besides the collections of the site.
-const NOUNS: [&str; 5] = ["mac", "macs", "vlan", "vlans", "arp"];
+const NOUNS: [&str; 7] = ["mac", "macs", "vlan", "vlans", "arp", "log", "logs"];
 
 /// Returns the arguments with a switch's command replaced by its equivalent, and a note that names the equivalent.
 pub(crate) fn translate(mut arguments: Vec<OsString>) -> (Vec<OsString>, Option<String>) {
