@@ -34,7 +34,7 @@ pub(super) fn conditions(
     unresolved((site, dead), &seen, now, list);
     conflicts(&seen, list);
     lost_paths((site, dead), &seen, list);
-    path_mtus(site, list);
+    path_mtus(site, &seen, list);
     narrow_paths(site, &seen, list);
 }
 
@@ -191,7 +191,7 @@ fn conflicts(seen: &ProtocolView, list: &mut Vec<Condition>) {
 
 /// Reports local ports whose MTU exceeds that of their bridges' tunnels. This is one condition for all bridges, since
 /// the fix is in the underlay or the end hosts.
-fn path_mtus(site: &SiteView, list: &mut Vec<Condition>) {
+fn path_mtus(site: &SiteView, seen: &ProtocolView, list: &mut Vec<Condition>) {
     let links = &site.tables.underlay.links;
     let (mut ports, mut bridges) = (BTreeMap::new(), BTreeMap::new());
     for fid in &site.tables.fids {
@@ -211,9 +211,18 @@ fn path_mtus(site: &SiteView, list: &mut Vec<Condition>) {
         }
     }
     let (Some(most), Some(least)) = (ports.values().max(), bridges.values().min()) else { return };
+    let is_narrow = |name: &&Name| {
+        seen.peer(name).is_some_and(|view| view.path_mtu.mtu < view.path_mtu.link_mtu)
+    };
+    let peers = site.tables.underlay.peers.iter().map(|peer| &peer.name);
+    let narrow: Vec<&Name> = peers.filter(is_narrow).collect();
+    let whereabouts = narrow.first().map_or_else(String::new, |first| {
+        let all = abridge(narrow.iter(), 3);
+        format!(" on the way to {all}; after a repair, `sluice ping {first}` on this host measures again")
+    });
     let message = format!(
         "port {} can take packets of up to {most} bytes, but the tunnels of {} carry only {least}; the \
-         underlay needs an MTU of {}",
+         underlay needs an MTU of {}{whereabouts}",
         abridge(ports.keys(), 1),
         abridge(bridges.keys(), 1),
         u32::from(*most) + u32::from(overhead(site)),

@@ -1,7 +1,6 @@
 """Each hidden fault of the playground shows as `reveal` says, and the site is healthy again after `repair`."""
 
 import re
-import time
 
 from ..netns import Lab
 from ..parts import Part
@@ -15,7 +14,7 @@ STATUS = "sluice status --all-hosts"
 EVIDENCE = {"silent-trunk": (STATUS, "== GATEWAY ==.*TRUNK_SILENT"),
             "missing-vlan": (STATUS, "== GATEWAY ==.*VLAN_MISSING"),
             "silent-uplink": ("sluice tunnels --all-hosts", r"cn-1 +GATEWAY [^\n]* down"),
-            "small-mtu": (f"{STATUS}; sluice tunnels --all-hosts", r"PATH_MTU.*cn-1 +GATEWAY [^\n]* 1500")}
+            "small-mtu": (STATUS, r"== cn-1 ==.*way\s+to\s+GATEWAY;")}
 
 
 def run(report: Report) -> None:
@@ -29,8 +28,4 @@ def run(report: Report) -> None:
             line, pattern = EVIDENCE[kind]
             play.check_shows(report, f"{kind} shows at {gateway}", line, pattern.replace("GATEWAY", gateway))
             play.run("repair")
-            if kind == "small-mtu":  # as `repair` advises
-                play.run(f"stop {gateway}")
-                time.sleep(20)
-                play.run(f"start {gateway}")
             play.check_shows(report, "repaired, every host is OK", f"{STATUS}; echo code $?", "code 0")

@@ -1,5 +1,6 @@
 """The hidden faults of the game. Each is in the network around Sluice, and leaves every link up."""
 
+import itertools
 import random
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -46,11 +47,15 @@ def _lower_mtu(site: Site) -> Fault:
     gateway, _ = _pick_forwarder(site)
     link = ("ip", "-n", site.fabric.space, "link", "set", gateway)
     run(*link, "mtu", 1500)
+
+    def repair() -> None:
+        run(*link, "mtu", UNDERLAY_MTU)
+        for host, peer in itertools.permutations(site.hosts, 2):
+            if gateway in (host, peer):
+                site.hosts[host].cli("ping", peer, "--count", "1", check=False)
     return Fault(f"The underlay has an MTU of 1500 on the way to {gateway}, so full-size packets do not fit into VXLAN.",
-                 "`sluice status --all-hosts` reports PATH_MTU, and `sluice tunnels --all-hosts` has the MTU of each tunnel.",
-                 lambda: run(*link, "mtu", UNDERLAY_MTU),
-                 "Sluice tries a larger MTU only after 10 minutes, or when a silent peer returns. "
-                 f"To hurry it: `stop {gateway}; sleep 20; start {gateway}`")
+                 f"`sluice status --all-hosts` reports PATH_MTU on the way to {gateway}.", repair,
+                 "Each narrow path got a `sluice ping`, without which Sluice would measure it again within 10 minutes.")
 
 
 def _silence_uplink(site: Site) -> Fault:

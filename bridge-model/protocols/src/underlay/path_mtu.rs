@@ -276,6 +276,14 @@ impl PathMtu {
         }
     }
 
+    /// Tries a larger MTU without waiting for the raise timer.
+    pub(super) fn retry(&mut self, now: Duration) {
+        if self.mtu < self.link_mtu {
+            self.raise_at = now;
+            self.hint(now);
+        }
+    }
+
     /// Lowers the MTU to the one that a router reports for a tunnel packet, without a probe.
     pub(super) fn accept(&mut self, now: Duration, mtu: u32) {
         if let Some(mtu) =

@@ -1,6 +1,7 @@
 //! Pings for operators: one echo request from the VTEP on each path to an address, and the fate of each.
 //!
-//! The packets are those of the path probes, but their results change no path's state or MTU.
+//! The packets are those of the path probes, but their results change no path's state or MTU. Pinging a peer makes its
+//! narrow paths probe for a larger MTU, so that an operator need not wait ten minutes after a repair.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -230,6 +231,7 @@ impl Machine {
             None => self.route(to, learned).into_iter().map(|path| (path, false)).collect(),
         };
         self.pings.admit(now, paths.len())?;
+        self.retry_narrow_paths(now, to);
         let probes = paths.iter().filter_map(|(path, _)| self.probe(now, (source, to), size, path));
         let round =
             Round { addresses: (source, to), deadline: now + timeout, probes: probes.collect() };
@@ -239,6 +241,15 @@ impl Machine {
         self.pings.finish(None, &mut self.net);
         self.schedule.set(Timer::Ping, self.pings.due());
         Ok(PingRound { id, source, paths })
+    }
+
+    fn retry_narrow_paths(&mut self, now: Duration, to: IpAddr) {
+        let Some(&index) = self.by_address.get(&to) else { return };
+        let Some(peer) = self.peers.get_mut(index) else { return };
+        for (number, path) in peer.paths.iter_mut().enumerate() {
+            path.mtu.retry(now);
+            self.schedule.set(Timer::Path(index, number), Some(path.mtu.due()));
+        }
     }
 
     /// Sends a ping on one path, or solicits its next hop first. Nothing is cached for a next hop that no tunnel uses,

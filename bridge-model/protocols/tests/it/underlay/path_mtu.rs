@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bridge_model::compile::UnderlayTable;
-use protocols::underlay::{Action, PathMtuState};
+use protocols::underlay::{Action, PathMtuState, PingRequest};
 use wire::checksum;
 use wire::ethernet;
 use wire::icmp::{self, Message};
@@ -175,6 +175,24 @@ fn raised_link_mtu_is_probed_at_once() {
     world.clear();
     world.configure(0, &tables[0]);
     assert_eq!(mtus(&world), [(world.now, 1000)]);
+}
+
+#[test]
+fn operators_ping_finds_a_repaired_path_at_once() {
+    for family in [4, 6] {
+        let (mut world, table) = narrow(family, 1500, 1400);
+        world.run(30 * S);
+        world.routers[0].mtu = 1500;
+        world.run(30 * S);
+        assert_eq!(state(&world).0, 1400);
+
+        let request = PingRequest { to: table.peers[0].remote, size: 84, timeout: S };
+        world.hosts[0].machine.ping(world.now, request, &[]).unwrap();
+        world.settle(0);
+        world.run(2 * S);
+
+        assert_eq!(state(&world).0, 1500, "IPv{family}");
+    }
 }
 
 #[test]
