@@ -39,7 +39,7 @@ def vlan_link(gateway_bridge: str, vid: int, bridge: str, *, join: bool = False)
 class Client:
     """A client of one cluster. Threads may share it; create it after a fork.
 
-    `endpoints` are "HOST:PORT" or "unix:PATH". The credential is `cert` with `key`, or `token`. `server_name` replaces
+    `endpoints` are "[https://]HOST:PORT" or "unix:PATH". The credential is `cert` with `key`, or `token`. `server_name` replaces
     HOST when the members' certificates are verified. Changes are made as `owner`, by default the credential's.
 
     A request goes round the members for `timeout` seconds, and then raises `NoAnswer`. All attempts at a change have one

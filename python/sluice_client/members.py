@@ -20,9 +20,10 @@ class Members:
         if isinstance(endpoints, str) or not endpoints:
             raise ValueError(f"endpoints is {endpoints!r}: pass a list such as ['192.0.2.1:7443']")
         options = [*_OPTIONS, *([("grpc.ssl_target_name_override", server_name)] if server_name else [])]
-        self.endpoints = tuple(endpoints)
+        # The CLI prints and takes an endpoint as a URL, which gRPC would try to resolve as a name.
+        self.endpoints = tuple(endpoint.removeprefix("https://").removesuffix("/") for endpoint in endpoints)
         self.channels = [grpc.insecure_channel(endpoint, _OPTIONS) if endpoint.startswith("unix:")
-                         else grpc.secure_channel(endpoint, credentials, options) for endpoint in endpoints]
+                         else grpc.secure_channel(endpoint, credentials, options) for endpoint in self.endpoints]
         #: The index of the member at which the next request starts.
         self.preferred = 0
 

@@ -50,6 +50,9 @@ class ClientTest(unittest.TestCase):
             call(*arguments, **options)
         return raised.exception
 
+    def test_endpoint_may_be_a_url(self):
+        self.assertEqual(self.client([f"https://{self.endpoints[0]}/"]).get("bridges/web").bridge.vni, VNI)
+
     def test_package_is_typed_and_installed_outside_the_checkout(self):
         package = Path(sluice_client.__file__).parent
         self.assertFalse(package.is_relative_to(Path(__file__).parents[2]), package)
