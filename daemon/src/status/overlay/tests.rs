@@ -63,7 +63,7 @@ fn port_beside_the_underlay_is_reported_only_if_standard_packets_do_not_fit() {
         site.view.interfaces[0].mtu = mtu;
         site.tables = compile(&site.topology, &site.view, &mut site.numbering).unwrap().tables;
         let mut list = Vec::new();
-        path_mtus(&site, &mut list);
+        path_mtus(&site, &ProtocolView::default(), &mut list);
         assert_eq!(!list.is_empty(), is_reported, "{mtu}");
     }
 }
