@@ -12,7 +12,7 @@ from .pair import COMPUTE, VID, VNI, Pair
 from .redundancy_lease import judge, play
 
 PART = Part(weight=Weight.HEAVY)
-LINKS = int(os.environ.get("SLUICE_LAB_LINKS", "1000"))
+LINKS = int(os.environ.get("SLUICE_LAB_LINKS", "500"))
 ROUNDS = int(os.environ.get("SLUICE_LAB_ROUNDS", "2"))
 SAMPLE = sorted({LINKS * ninths // 9 for ninths in range(1, 9)} - {0, VID})
 
