@@ -205,13 +205,13 @@ fn r7_hosts_swap_vlans_in_two_switchovers_that_do_not_overlap() {
 #[test]
 fn r7_first_step_waits_for_the_relay_only_after_a_switchover() {
     let relay = Timing::default().switchover_relay();
-    let mut cluster = Cluster::new("lease", &["", "", ""], 60);
-    cluster.drain_and_undrain(&[1]);
-    let after_undrain = cluster.run(&cluster.plan());
-    cluster.configure("lease", &[", preferred: all", "", ""], 60);
-    cluster.drain(2);
+    let mut pair = Cluster::new("lease", &["", ""], 60);
+    pair.drain_and_undrain(&[1]);
+    let mut three = Cluster::new("lease", &["", "", ""], 60);
+    three.configure("lease", &[", preferred: all", "", ""], 60);
+    three.drain(2);
 
-    let after_drain = cluster.run(&cluster.plan());
+    let (after_undrain, after_drain) = (pair.run(&pair.plan()), three.run(&three.plan()));
 
     assert!(after_undrain[0] < relay, "{after_undrain:?}");
     assert!(after_drain[0] > relay, "{after_drain:?}");
