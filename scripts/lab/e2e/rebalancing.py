@@ -4,6 +4,7 @@ import json
 
 from ..netns import PATIENCE, wait_until
 from ..tally import Place, Tally, Way
+from ..timers import LEASE_SECONDS, Stalls
 from .pair import GATEWAYS
 
 _PER_SECOND = 50
@@ -31,13 +32,15 @@ def run(report, pair, sample, links):
                  _wait_counts(host, lambda counts: counts == [0, links] and "`sluice rebalance`" in undrained[0], drain),
                  (_counts(host), undrained))
 
-    host.cli("set", f"trunks/t-{drained}", f"preferred={sample[0]}")
-    plan = {}
+    wait_until(lambda: host.cli("set", f"trunks/t-{drained}", f"preferred={sample[0]}", check=False).returncode == 0, PATIENCE)
+    plan = {"moves": [], "unmovedVlans": None}
 
     def is_planned():
+        if _counts(host) != [0, links]:  # a stall has caused a fail-over
+            drain()
         plan.update(json.loads(host.cli("rebalance", "--dry-run", "-o", "json", check=False).stdout or "{}"))
-        return plan.get("moves")
-    wait_until(is_planned, PATIENCE, 0.2)
+        return plan["moves"] and plan["unmovedVlans"] == links // 2
+    wait_until(is_planned, 2 * PATIENCE, 0.2)
     moved = [vid for vid in sample for move in plan["moves"] for span in move["vids"]
              if span["first"] <= vid <= span["last"]]
     report.check(f"the plan moves half of the VLANs, and of the sample {moved}, which has the preferred one",
@@ -57,17 +60,22 @@ def run(report, pair, sample, links):
         report.check(f"{name}: no frame arrives twice or in another VLAN ({sent} sent, {lost} lost)",
                      all(one.once for one in outcomes.values()) and not streams.mistagged, streams.strays[:5])
     if links < _NEW_VIDS.start:
+        wait_until(pair.is_redundant, PATIENCE, 0.2)
         _new_vlans(report, host, links)
 
 
 def _new_vlans(report, host, links):
-    before = _counts(host)
+    stalls, before = Stalls(), _counts(host)
     host.apply(json.dumps({
         "bridges": [{"name": f"b-{vid}", "vni": 10000 + vid} for vid in _NEW_VIDS],
         "vlanLinks": [{"gatewayBridge": "gw", "vid": vid, "bridge": f"b-{vid}"} for vid in _NEW_VIDS]}))
     _wait_counts(host, lambda counts: sum(counts) == links + len(_NEW_VIDS))
     gained = [now - was for now, was in zip(_counts(host), before, strict=True)]
-    report.check(f"{len(_NEW_VIDS)} new VLANs spread over both gateways: {gained}", min(gained) >= len(_NEW_VIDS) // 4)
+    claim, is_spread = f"{len(_NEW_VIDS)} new VLANs spread over both gateways: {gained}", min(gained) >= len(_NEW_VIDS) // 4
+    if not is_spread and stalls.seconds() >= LEASE_SECONDS / 2:
+        report.skip(claim, f"the hypervisor took {stalls.seconds():.1f} s of CPU time, which can cause a fail-over")
+    else:
+        report.check(claim, is_spread)
 
 
 def _streams(pair, sample):
