@@ -97,7 +97,7 @@ bridges: [{name: a}, {name: inner}, {name: shared}]
 gatewayBridges: [{name: gw}, {name: far}]
 vlanLinks:
 - {gatewayBridge: gw, vid: 10, bridge: a}
-- {gatewayBridge: gw, vid: 10, innerVid: 5, bridge: inner}
+- {gatewayBridge: gw, vid: 11, innerVid: 5, bridge: inner}
 - {gatewayBridge: gw, vid: 20, bridge: shared}
 - {gatewayBridge: far, vid: 20, bridge: shared}
 ";
@@ -109,7 +109,8 @@ vlanLinks:
 
     #[test]
     fn outer_vid_spares_the_bridges_of_inner_vlans() {
-        assert_eq!(changed("gw/10", "ageing=60s").unwrap(), 1);
+        assert_eq!(changed("gw/10-11", "ageing=60s").unwrap(), 1);
+        assert!(matches!(changed("gw/11", "ageing=60s"), Err(Failure::Usage(_))));
     }
 
     #[test]
