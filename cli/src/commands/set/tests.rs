@@ -149,7 +149,8 @@ fn keys_of_a_vlan_go_to_its_link_or_its_bridge() {
         Some(updates.iter().map(line).collect::<Vec<_>>().join("; "))
     };
 
-    assert_eq!(planned(Some("10-20"), None, "vni={vid}").unwrap(), "bridges/a vni; bridges/b vni");
+    assert_eq!(planned(Some("10-19"), None, "vni={vid}").unwrap(), "bridges/a vni");
+    assert_eq!(planned(Some("10-20"), None, "vni={vid}"), None, "VLAN 21 shares bridge b");
     assert_eq!(
         planned(None, Some("x"), "join=true description=d").unwrap(),
         "bridges/a description; vlanLinks/gw/10 join,description"
