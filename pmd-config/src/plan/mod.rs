@@ -109,8 +109,9 @@ impl PlannedInterface {
     /// Plans a device on node `numa` whose buffers are on node `pool`.
     fn new(interface: &Interface, (device, numa): Located, pool: u32, queues: Queues<'_>) -> Self {
         let pollers = numa::pollers(queues.workers, numa);
-        // RSS loads all queues alike, so each poller needs the same number of them.
-        let per_poller = queues.workers.len() / pollers.len().max(1);
+        // RSS loads all queues alike, so each poller needs the same number of them. Rounding up leaves no worker
+        // without a TX queue, so that its LACP and BFD packets need no hand-over.
+        let per_poller = queues.workers.len().div_ceil(pollers.len().max(1));
         let pairs = u16::try_from(per_poller * pollers.len()).unwrap_or(u16::MAX);
         let wanted = if device.is_peer_limited() { queues.peer_queues } else { pairs };
         let (rx_descriptors, tx_descriptors) = device.descriptors();
@@ -140,7 +141,7 @@ pub struct PlannedInterface {
     pub numa: u32,
     /// The workers that may poll the receive queues: for a NIC, those on its NUMA node if that has any.
     pub pollers: Vec<usize>,
-    /// Number of queue pairs: one per worker, rounded down to a multiple of the pollers, and up to the driver's limit,
+    /// Number of queue pairs: one per worker, rounded up to a multiple of the pollers, and up to the driver's limit,
     /// which a NIC reveals only when opened. Workers without a queue hand their frames to those with one.
     pub queues: u16,
     /// Descriptors per receive queue.

@@ -65,8 +65,8 @@ fn each_nic_is_polled_from_its_own_node() {
 #[test]
 fn auto_sizes_each_node_by_the_speed_of_its_nics() {
     let (fake, text) = two_sockets(&[(XL710, 0), (E810_100G, 1)]);
-    // Six queues would load the four pollers of the second NIC unevenly.
-    assert_eq!(polling(&planned(&fake, &text)), [(vec![1, 2], 6), (vec![16, 17, 18, 19], 4)]);
+    // Six queues would load the four pollers of the second NIC unevenly, and four would leave two workers without one.
+    assert_eq!(polling(&planned(&fake, &text)), [(vec![1, 2], 6), (vec![16, 17, 18, 19], 8)]);
     assert_eq!(advice(&fake, &text), [""; 0]);
 }
 
