@@ -61,9 +61,7 @@ async fn follow(
         let mut unadvertised = *anycast.borrow();
         if let Some(address) = unadvertised {
             let command = format!("show bgp ipv4 unicast {address} json\0");
-            if has_own_path(&bgpd.query(command.as_bytes()).await?)
-                || IGP_SOCKETS.iter().any(|name| run_dir.join(name).exists())
-            {
+            if has_own_path(&bgpd.query(command.as_bytes()).await?) || runs_igp(run_dir).await {
                 unadvertised = None;
             }
         }
@@ -75,6 +73,17 @@ async fn follow(
             () = sleep(INTERVAL) => {}
         }
     }
+}
+
+/// Whether one of FRR's IGP daemons runs. A dead one leaves its socket behind, which refuses connections.
+async fn runs_igp(run_dir: &Path) -> bool {
+    for name in IGP_SOCKETS {
+        let error = UnixStream::connect(run_dir.join(name)).await.err().map(|error| error.kind());
+        if !matches!(error, Some(io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused)) {
+            return true;
+        }
+    }
+    false
 }
 
 struct Vty {

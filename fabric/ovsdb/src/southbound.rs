@@ -18,10 +18,15 @@ const INTERVAL: Duration = Duration::from_secs(INTERVAL_SECONDS as u64);
 const MAX_REPLY_LEN: usize = 1024;
 
 /// Waits until a query is due, and returns the reply of the controller whose socket is in `folder`, or nothing.
+/// A query that times out is repeated, because it does not show that the connection is back.
 pub(crate) async fn next_reply(folder: Option<&Path>) -> Vec<u8> {
     let Some(folder) = folder else { return std::future::pending().await };
-    sleep(INTERVAL).await;
-    timeout(INTERVAL, query(folder)).await.ok().and_then(Result::ok).unwrap_or_default()
+    loop {
+        sleep(INTERVAL).await;
+        if let Ok(reply) = timeout(INTERVAL, query(folder)).await {
+            return reply.unwrap_or_default();
+        }
+    }
 }
 
 async fn query(folder: &Path) -> io::Result<Vec<u8>> {
