@@ -4,7 +4,7 @@ import json
 
 from ..netns import PATIENCE, wait_until
 from ..tally import Place, Tally, Way
-from ..timers import LEASE_SECONDS, Stalls
+from ..timers import LEASE_SECONDS, Stalls, check_lossless
 from .pair import GATEWAYS
 
 _PER_SECOND = 50
@@ -46,7 +46,7 @@ def run(report, pair, sample, links):
     report.check(f"the plan moves half of the VLANs, and of the sample {moved}, which has the preferred one",
                  plan["unmovedVlans"] == links // 2 and sample[0] in moved and 1 < len(moved) < len(sample), plan)
 
-    middle = streams.mark()
+    middle, stalls = streams.mark(), Stalls()
     # A stall of the whole machine can make a gateway unsteady, so that the command has to be repeated.
     is_even = _wait_counts(host, lambda counts: all(45 * links <= 100 * count <= 55 * links for count in counts),
                            lambda: report.block(host.cli("rebalance", "--yes", check=False, timeout=200).stdout))
@@ -59,6 +59,7 @@ def run(report, pair, sample, links):
         sent, lost = (sum(getattr(one, figure) for one in outcomes.values()) for figure in ("sent", "lost"))
         report.check(f"{name}: no frame arrives twice or in another VLAN ({sent} sent, {lost} lost)",
                      all(one.once for one in outcomes.values()) and not streams.mistagged, streams.strays[:5])
+    check_lossless(report, "rebalance", sum(streams.outcome(way, middle, last).lost for way in streams.ways), stalls.seconds())
     if links < _NEW_VIDS.start:
         wait_until(pair.is_redundant, PATIENCE, 0.2)
         _new_vlans(report, host, links)

@@ -12,7 +12,7 @@ from .pair import COMPUTE, DOWN, DOWN_ONE, GATEWAYS, UP, UP_ONE, VID, Pair
 from .redundancy_lease import judge_return, play, whole
 from .redundancy_ring import ACROSS, Tree, fails
 
-PART = Part(weight=Weight.LONGEST, command="soak ring", in_ci=False)
+PART = Part(weight=Weight.LONGEST, command="soak ring")
 SILENT = 200  # a station that says one word and then listens
 BURST = 64  # frames that a worker takes from a device at once
 UP_SILENT = "overlay to a silent station"
