@@ -38,7 +38,8 @@ enum Bench {
         #[command(flatten)]
         common: Common,
     },
-    /// VLANs that lead into tunnels, and back: cycles per packet by number of VLANs and kind of tunnel.
+    /// VLANs that lead into tunnels, and back: cycles per packet with many peers, and by number of VLANs and kind of
+    /// tunnel with one.
     Tunnel {
         /// Numbers of VLANs to measure with; each has a bridge and a VNI of its own.
         #[arg(long, value_delimiter = ',', default_value = "1,100,1000,4094")]
@@ -52,7 +53,7 @@ enum Bench {
     /// Flooding to many ports and to many tunnels: cycles per copy.
     Flood {
         /// Numbers of copies to measure with, at most 200.
-        #[arg(long, value_delimiter = ',', default_value = "2,4,8,16,32,64")]
+        #[arg(long, value_delimiter = ',', default_value = "2,4,8,16,32,50,64")]
         copies: Vec<u16>,
         /// Frame size in bytes, without the frame check sequence, at most 1500.
         #[arg(long, value_delimiter = ',', default_value = "60,1500")]
@@ -227,7 +228,7 @@ fn forwarding(macs: &[usize], common: &Common) -> Result<Points, Failure> {
 
 fn tunnels(vlans: &[u16], macs: usize, common: &Common) -> Result<Points, Failure> {
     let vlans = if common.smoke { &[1, 100] } else { vlans };
-    let mut points = Vec::new();
+    let mut points = tunnel::measure_scenes(common.isa()?, common.effort())?;
     for encap in Encap::ALL {
         for vlans in vlans {
             let scene = (*vlans, macs);

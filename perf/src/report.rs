@@ -48,7 +48,7 @@ impl Points {
             }
             Self::Tunnel(_) => {
                 "in process, one core, no device: a source writes UDP packets in tagged frames of \
-                 64 octets, or the same in a tunnel's packets, into 512 buffers of 2 KiB, bursts \
+                 64 octets (gateway scenes: IMIX), or the same in a tunnel's packets, into 512 buffers of 2 KiB, bursts \
                  of 64, learning on, stations in random order, one bridge and one VNI for each \
                  VLAN; TSC cycles per packet, median (least, most) of the runs"
             }
@@ -83,13 +83,15 @@ impl Report {
 
     fn tunnels(&self, text: &mut String, points: &[TunnelPoint]) {
         text.push_str(
-            "| VLANs | MACs | tunnel | direction | kernel | forwarder | Mpps | whole loop | empty loop |\n",
+            "| scene | peers | VLANs | MACs | tunnel | direction | kernel | forwarder | Mpps | whole loop | empty loop |\n",
         );
-        text.push_str("|---:|---:|---|---|---|---:|---:|---:|---:|\n");
+        text.push_str("|---|---:|---:|---:|---|---|---|---:|---:|---:|---:|\n");
         for point in points {
             let _ = writeln!(
                 text,
-                "| {} | {} | {} | {} | {} | **{:.1}**{} | {:.1} | {:.1}{} | {:.1}{} |",
+                "| {} | {} | {} | {} | {} | {} | {} | **{:.1}**{} | {:.1} | {:.1}{} | {:.1}{} |",
+                point.scene.unwrap_or_default(),
+                point.peers,
                 point.vlans,
                 point.macs,
                 point.wrapping.name(),

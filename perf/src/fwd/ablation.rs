@@ -9,7 +9,7 @@ use fwd::mac::Isa;
 use super::buffer::{PoolFrame, Sink};
 use super::rig::{Forwarder, SceneError, TableSize};
 use super::traffic::{BATCH, Direction, Order, frames};
-use super::tunnel::{self, Encap, Operation};
+use super::tunnel::{self, Operation, Setup};
 use super::{Effort, Scene};
 use crate::stats::{Summary, as_float, undisturbed};
 
@@ -153,7 +153,7 @@ pub fn stages(
     let mut vlan = Scene::new(macs, Order::Random, isa)?;
     let costs = staged(effort, |mode| forward::<AHEAD>(vlan.batch(direction), mode))?;
     let mut all = vec![(direction.name(), costs)];
-    let mut vxlan = tunnel::Scene::new(Encap::VxlanV4, (100, macs), isa)?;
+    let mut vxlan = tunnel::Scene::new(Setup { vlans: 100, macs, ..Setup::ONE_PEER }, isa)?;
     for operation in Operation::ALL {
         all.push((
             operation.name(),

@@ -131,7 +131,7 @@ pub(super) struct Sink {
     /// The pool of returned buffers, in bursts, oldest first. The entries from index `filled` on are empty.
     pub(super) pool: Vec<FrameBurst<PoolFrame>>,
     pub(super) filled: usize,
-    pub(super) sent: [u64; 2],
+    pub(super) sent: [u64; 3],
     pub(super) released: u64,
     /// Number of copies requested for flooding; must be zero when all MACs are known.
     pub(super) copies: u64,
@@ -176,7 +176,20 @@ impl Sink {
 
     /// Resets the counters.
     pub(super) fn reset_counters(&mut self) {
-        (self.sent, self.released, self.copies) = ([0; 2], 0, 0);
+        (self.sent, self.released, self.copies) = ([0; 3], 0, 0);
+    }
+
+    /// Moves the returned buffers into the empty `bursts`, which they fill exactly.
+    #[inline]
+    pub(super) fn refill(&mut self, bursts: &mut [FrameBurst<PoolFrame>]) {
+        if std::mem::take(&mut self.filled) == bursts.len() {
+            bursts.swap_with_slice(&mut self.pool[..bursts.len()]);
+            return;
+        }
+        let mut frames = self.pool.iter_mut().flat_map(|part| part.drain(..));
+        for burst in bursts {
+            burst.extend(frames.by_ref().take(BURST));
+        }
     }
 
     #[inline]

@@ -14,7 +14,6 @@ use super::rig::{Rig, SceneError};
 use crate::stats::{Summary, as_float, undisturbed};
 
 const INGRESS: InterfaceId = InterfaceId(0);
-const UNDERLAY: InterfaceId = InterfaceId(1);
 
 /// Destination of the flood copies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -126,12 +125,19 @@ pub(super) struct Devices {
     pub(super) free: Vec<PoolFrame>,
     pub(super) sent: u64,
     pub(super) copies: u64,
+    /// Number of the sent frames that left by the first interface.
+    reflected: u64,
 }
 
 impl Devices {
     /// Creates a pool of `buffers` buffers.
     pub(super) fn new(buffers: usize) -> Self {
-        Self { free: (0..buffers).map(|_| PoolFrame::new()).collect(), sent: 0, copies: 0 }
+        Self {
+            free: (0..buffers).map(|_| PoolFrame::new()).collect(),
+            sent: 0,
+            copies: 0,
+            reflected: 0,
+        }
     }
 }
 
@@ -151,7 +157,10 @@ impl Io for Devices {
     }
 
     #[inline]
-    fn transmit(&mut self, _: InterfaceId, frames: &mut FrameBurst<PoolFrame>) {
+    fn transmit(&mut self, interface: InterfaceId, frames: &mut FrameBurst<PoolFrame>) {
+        if interface == INGRESS {
+            self.reflected += frames.len() as u64;
+        }
         self.sent += frames.len() as u64;
         self.free.extend(frames.drain(..));
     }
@@ -179,12 +188,7 @@ impl Scene {
     fn new(target: Target, (copies, len): (u16, usize), isa: Isa) -> Result<Self, SceneError> {
         let (text, interfaces) = site(target, copies);
         let rig = Rig::new(&text, interfaces, 16, isa)?;
-        for number in 0..copies {
-            let Ok(last) = u8::try_from(number + 2) else { continue };
-            let key = (UNDERLAY, None, [192, 0, 2, last].into());
-            let address = MacAddr::from_u64(0x0200_0000_fe00 + u64::from(number));
-            rig.control.learner.live().underlay().next_hop(key).set(Some(address));
-        }
+        rig.control.resolve_next_hops(MacAddr::from_u64(0x0200_0000_fe01));
         let from = MacAddr::from_u64(0x0200_0000_0001);
         let mut frame = ethernet::build(MacAddr::from_u64(u64::MAX >> 16), from, &[], 0x0806, &[]);
         frame.resize(len, 0);
@@ -238,9 +242,9 @@ impl Scene {
     }
 
     fn run_by(&mut self, bursts: usize, forward: impl Fn(&mut Self)) -> Result<f64, SceneError> {
-        (self.devices.sent, self.devices.copies) = (0, 0);
+        (self.devices.sent, self.devices.copies, self.devices.reflected) = (0, 0, 0);
         let cycles = (0..bursts).map(|_| self.run_burst(&forward)).collect();
-        let (sent, copies) = (self.devices.sent, self.devices.copies);
+        let (sent, copies) = (self.devices.sent - self.devices.reflected, self.devices.copies);
         let offered = (bursts * BURST) as u64;
         let expected = offered * u64::from(self.copies);
         // The last destination takes the original buffer, so it needs no copy.

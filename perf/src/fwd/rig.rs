@@ -4,8 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::compile::{
-    CompileError, HostView, InterfaceView, Link, Numbering, Scope, StaticMacs, Tables, compile,
+    CompileError, HostView, InterfaceView, Leases, Link, Numbering, Scope, StaticMacs, Tables,
+    compile,
 };
+use bridge_model::lacp::Distribution;
 use bridge_model::site;
 use bridge_model::topology::Topology;
 use bridge_model::types::{BridgePortId, Epoch, Fid, InterfaceId, InvalidName, MacAddr, Name};
@@ -56,6 +58,9 @@ pub enum SceneError {
         /// Copies expected.
         expected_copies: u64,
     },
+    /// Flows were not spread over the uplinks.
+    #[error("one of the uplinks sent no frame")]
+    IdleUplink,
     /// The frame accounting does not balance.
     #[error("the counters of the forwarder do not add up")]
     Unbalanced,
@@ -170,8 +175,20 @@ fn parse(text: &str) -> Result<Topology, SceneError> {
     site::parse("site.yaml", text).map_err(|errors| SceneError::Site(errors.to_string()))
 }
 
+/// The deadline of the lease on the trunk, which is the first interface, in ticks.
+const LEASE_END: u64 = 1 << 62;
+
+fn all_leases(topology: &Topology) -> Leases {
+    let mut leases = Leases::none();
+    for link in topology.vlan_links.keys() {
+        leases.open.entry(link.gateway_bridge.clone()).or_default().insert(link.vid);
+    }
+    leases
+}
+
 impl Control {
-    /// Starts the host `gw` of `site` with the given interfaces and number of workers.
+    /// Starts the host `gw` of `site` with the given interfaces and number of workers. If the site has other hosts,
+    /// `gw` holds a lease on every VLAN, which outlasts the benchmark.
     pub(super) fn start(
         site: &str,
         interfaces: impl IntoIterator<Item = String>,
@@ -181,6 +198,7 @@ impl Control {
     ) -> Result<(Self, Vec<Forwarder>), SceneError> {
         let (topology, mut view) = (parse(site)?, view(interfaces)?);
         view.lags_up.extend(topology.lags.keys().cloned());
+        view.leases = (topology.hosts.len() > 1).then(|| all_leases(&topology));
         let mut numbering = Numbering::default();
         let tables = compile(&topology, &view, &mut numbering)?.tables;
         // Reserve counters for ports that later changes add.
@@ -192,6 +210,10 @@ impl Control {
             seed: Seed::predictable(7),
             layout,
         })?;
+        if view.leases.is_some() {
+            learner.live().set_lease(InterfaceId(0), LEASE_END);
+            learner.live().set_earliest_deadline(LEASE_END);
+        }
         let mut slots = CounterSlots::new(layout);
         let parts = learner.image_parts(Epoch(1), &mut slots, TICKS_PER_SECOND);
         let image = Arc::new(Image::build(&tables, parts)?);
@@ -228,6 +250,32 @@ impl Control {
             is_quiesced,
         };
         Ok((control, forwarders))
+    }
+
+    /// Resolves the next hop of every path to every peer to `mac`.
+    pub(super) fn resolve_next_hops(&self, mac: MacAddr) {
+        let underlay = &self.tables.underlay;
+        for path in underlay.peers.iter().flat_map(|peer| &peer.paths) {
+            let link = &underlay.links[path.link.index()];
+            let key = (link.interface, link.vlan, path.next_hop);
+            self.learner.live().underlay().next_hop(key).set(Some(mac));
+        }
+    }
+
+    /// Makes `members` of a LAG collect and distribute, as LACP would.
+    pub(super) fn activate_lag(
+        &self,
+        name: &str,
+        members: &[InterfaceId],
+    ) -> Result<(), SceneError> {
+        let (lags, name) = (self.learner.live().lags(), name.parse()?);
+        let mut distribution = Distribution::default();
+        distribution.set(members);
+        lags.lag(&name).distribute(&distribution);
+        for member in members {
+            lags.member(&name, *member).set_collecting(true);
+        }
+        Ok(())
     }
 
     /// Returns the number of learned MACs.

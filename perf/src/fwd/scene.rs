@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bridge_model::lacp::Distribution;
 use bridge_model::types::InterfaceId;
 use fwd::frame::BURST;
 use fwd::mac::Isa;
@@ -57,12 +56,7 @@ impl Scene {
         let site = SITE.replace("host: gw, interface: trunk", "lag: bond")
             + "lags: [{name: bond, members: [{host: gw, interface: trunk}, {host: gw, interface: spare}]}]";
         let rig = Rig::new(&site, interfaces().into_iter().chain(["spare".to_owned()]), macs, isa)?;
-        let (lags, name, first) =
-            (rig.control.learner.live().lags(), "bond".parse()?, InterfaceId(0));
-        let mut distribution = Distribution::default();
-        distribution.set(&[first]);
-        lags.lag(&name).distribute(&distribution);
-        lags.member(&name, first).set_collecting(true);
+        rig.control.activate_lag("bond", &[InterfaceId(0)])?;
         Self::of(rig, macs, Order::Random)
     }
 

@@ -19,7 +19,7 @@ use clap::ValueEnum;
 
 use crate::fwd::flood::{self, Target};
 use crate::fwd::hostile::{self, Neighbor};
-use crate::fwd::tunnel::{self, Encap, Operation};
+use crate::fwd::tunnel::{self, Operation, Setup};
 use crate::fwd::{self, Direction, Order, SceneError};
 
 pub use budget::{Budget, BudgetError, Verdict};
@@ -40,10 +40,28 @@ pub enum Scene {
     VxlanEncap,
     /// Out of the tunnel into the VLAN.
     VxlanDecap,
+    /// As vxlan-encap, with 50 interleaved peers and UDP checksums.
+    PeersEncap,
+    /// As vxlan-decap, with 50 interleaved peers and UDP checksums.
+    PeersDecap,
+    /// A redundant gateway, both directions: 50 peers that send UDP checksums, IMIX, IPv4 and IPv6 inside.
+    #[value(name = "gateway-50")]
+    Gateway50,
+    /// The same with 1000 peers.
+    #[value(name = "gateway-1000")]
+    Gateway1000,
+    /// Both directions with 50 peers, over IPv6.
+    UnderlayV6,
+    /// Both directions with 50 peers that send UDP checksums, over a LAG of two links.
+    UnderlayLag,
+    /// The same over two routed uplinks.
+    UnderlayEcmp,
     /// A broadcast to eight ports.
     FloodPorts,
     /// A broadcast to eight tunnels.
     FloodTunnels,
+    /// A broadcast to 50 tunnels.
+    FloodPeers,
     /// A frame between known stations, and a broadcast that storm control refuses.
     StormBroadcasts,
     /// A frame between known stations, and one between unknown ones that storm control refuses.
@@ -66,7 +84,7 @@ impl Scene {
         let vlan = |direction, macs| {
             fwd::count(fwd::Scene::new(macs, Order::Random, isa)?, direction, BURSTS)
         };
-        let vxlan = |operation| tunnel::count(Encap::VxlanV4, operation, isa, BURSTS);
+        let vxlan = |setup, operation| tunnel::count(setup, operation, isa, BURSTS);
         let flood = |target| flood::count(target, COPIES, isa, BURSTS / usize::from(COPIES));
         match self {
             Self::VlanPop => vlan(Direction::TrunkToAccess, fwd::COUNTED_MACS),
@@ -76,10 +94,18 @@ impl Scene {
                 let scene = fwd::Scene::with_lag(fwd::COUNTED_MACS, isa)?;
                 fwd::count(scene, Direction::AccessToTrunk, BURSTS)
             }
-            Self::VxlanEncap => vxlan(Operation::Encapsulate),
-            Self::VxlanDecap => vxlan(Operation::Decapsulate),
+            Self::VxlanEncap => vxlan(Setup::ONE_PEER, Operation::Encapsulate),
+            Self::VxlanDecap => vxlan(Setup::ONE_PEER, Operation::Decapsulate),
+            Self::PeersEncap => vxlan(Setup::PEERS, Operation::Encapsulate),
+            Self::PeersDecap => vxlan(Setup::PEERS, Operation::Decapsulate),
+            Self::Gateway50 => vxlan(Setup::GATEWAY_50, Operation::Both),
+            Self::Gateway1000 => vxlan(Setup::GATEWAY_1000, Operation::Both),
+            Self::UnderlayV6 => vxlan(Setup::UNDERLAY_V6, Operation::Both),
+            Self::UnderlayLag => vxlan(Setup::UNDERLAY_LAG, Operation::Both),
+            Self::UnderlayEcmp => vxlan(Setup::UNDERLAY_ECMP, Operation::Both),
             Self::FloodPorts => flood(Target::Ports),
             Self::FloodTunnels => flood(Target::Tunnels),
+            Self::FloodPeers => flood::count(Target::Tunnels, Setup::PEERS.peers, isa, 1),
             Self::StormBroadcasts => hostile::count(Neighbor::LimitedBroadcasts, isa, BURSTS),
             Self::StormSources => hostile::count(Neighbor::LimitedRandomSources, isa, BURSTS),
         }
