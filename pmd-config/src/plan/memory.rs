@@ -87,6 +87,8 @@ const HAND_OVER_RINGS_MIN: u64 = 4;
 const ROOM_UNIT: u64 = 1024;
 /// Minimum data room: fits MTU 1500, and every driver accepts it.
 const ROOM_MIN: u64 = 2048;
+/// Size of the smallest hugepage.
+const HUGEPAGE: u64 = 2 << 20;
 /// DPDK's base memory without any pool; 3 MiB were measured with ordinary memory.
 const BASE: ByteSize = ByteSize::mib(8);
 /// Fixed overhead of a pool: an 8 KiB cache for each of DPDK's 128 lcores, used or not.
@@ -224,7 +226,7 @@ impl Pages {
     /// page boundary, so the rest of each page is wasted.
     const fn buffer_footprint(self, bytes: u64) -> u64 {
         let page = match self {
-            Self::Hugepages => 2 << 20,
+            Self::Hugepages => HUGEPAGE,
             Self::Ordinary => 4 << 10,
         };
         if bytes > page { bytes } else { page / (page / bytes) }
@@ -297,6 +299,34 @@ pub(super) fn memory(
     Some((pools, memory))
 }
 
+/// Returns the bytes by which all pools together may grow. They grow alike, and each only on its own node, so the node
+/// with the fewest hugepages to spare sets the limit.
+fn leftover(
+    asked: Memory,
+    host: &HostMemory,
+    pools: &[PlannedPool],
+    memory: &PlannedMemory,
+) -> u64 {
+    let PlannedMemory { pages, need, amount, .. } = *memory;
+    let (used, granted) = match asked {
+        Memory::Amount(_) => (need.0 + need.0 / 16, amount.0),
+        Memory::Auto if pages == Pages::Ordinary => (amount.0, host.available.0),
+        Memory::Auto => (amount.0, u64::MAX),
+    };
+    let left = granted.saturating_sub(used);
+    if pages == Pages::Ordinary {
+        return left;
+    }
+    let of_pools: u64 = pools.iter().map(|pool| pool.size.0).sum();
+    // Only the other pools are certain to be on other nodes: a NIC's rings are on its own.
+    let on_node = |pool: &PlannedPool| {
+        let elsewhere = (of_pools - pool.size.0) / HUGEPAGE * HUGEPAGE;
+        host.free_hugepages(pool.numa).0.saturating_sub(used - elsewhere)
+    };
+    let least = pools.iter().map(on_node).min().unwrap_or_default();
+    left.min(least.saturating_mul(pools.len() as u64))
+}
+
 /// Adds buffers for the NICs' control queues if enough memory is left. At most half of the remainder goes to buffers
 /// for later interfaces, then to longer hand-over rings, then to more buffers for super-frames.
 fn add_spare(
@@ -305,15 +335,8 @@ fn add_spare(
     pools: &mut [PlannedPool],
     memory: &mut PlannedMemory,
 ) {
-    let PlannedMemory { pages, need, amount, .. } = *memory;
-    let left = |pool: &PlannedPool| match (demand.asked, pages) {
-        (Memory::Amount(_), _) => amount.0.saturating_sub(need.0 + need.0 / 16),
-        (Memory::Auto, Pages::Hugepages) => {
-            host.free_hugepages(pool.numa).0.saturating_sub(amount.0)
-        }
-        (Memory::Auto, Pages::Ordinary) => host.available.0.saturating_sub(amount.0),
-    };
-    let left = pools.iter().map(left).min().unwrap_or_default();
+    let pages = memory.pages;
+    let left = leftover(demand.asked, host, pools, memory);
     let cost = |spare: u64| {
         let more = |pool: &PlannedPool| {
             let (buffers, room) = (u64::from(pool.buffers), pool.data_room.into());
@@ -330,12 +353,6 @@ fn add_spare(
     let limit = cost(control).midpoint(left);
     let spare = control + sizes.find(|more| cost(control + more) <= limit).unwrap_or_default();
 
-    // With a fixed `memory`, `left` says nothing about the hugepages of each node.
-    let fits_nodes = |bytes: u64| {
-        let fits = |pool: &PlannedPool| pool.size.0 + bytes <= host.free_hugepages(pool.numa).0;
-        pages == Pages::Ordinary || pools.iter().all(fits)
-    };
-    let fits = |bytes: u64| bytes <= limit && fits_nodes(bytes);
     let workers = demand.workers.len() as u64;
     let planned = |pool: &PlannedPool| {
         let local = with_buffers(demand.interfaces).filter(|one| one.numa == pool.numa);
@@ -344,7 +361,7 @@ fn add_spare(
     let planned = pools.iter().map(planned).min().unwrap_or_default();
     let lacking = |ring: u64| (workers * workers.saturating_sub(1) * ring).saturating_sub(planned);
     let mut rings = HAND_OVER_SHARES.into_iter().map(|share| hand_over_ring(share, workers));
-    let ring = rings.find(|ring| fits(cost(spare + lacking(*ring))));
+    let ring = rings.find(|ring| cost(spare + lacking(*ring)) <= limit);
     let hand_over = ring.map_or(0, lacking);
     memory.hand_over_ring =
         ring.and_then(|ring| usize::try_from(ring).ok()).unwrap_or(memory.hand_over_ring);
@@ -353,7 +370,7 @@ fn add_spare(
     let large = SuperFrames::for_workers(u32::try_from(workers).unwrap_or_default());
     let with_tso = pools.iter().filter(|pool| has_tso(demand.interfaces, pool.numa)).count() as u64;
     let growth = large.bytes() - SuperFrames::MIN.bytes();
-    if fits(bytes + growth * with_tso.max(1)) {
+    if bytes + growth * pools.len() as u64 <= limit {
         memory.super_frames = large;
         bytes += growth * with_tso;
     }

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use super::{NULL, cores, node, planned};
 use crate::check::{Severity, check};
 use crate::node::NodeFile;
-use crate::plan::{Pages, Plan, Share, hugepages_by_node, nic_speed};
+use crate::plan::{Pages, Plan, Share, hugepages_by_node, nic_speed, shares};
 use crate::probe::tests::FakeHost;
 
 const X710: &str = "0x1572";
@@ -120,6 +120,38 @@ fn hugepages_are_taken_on_the_nodes_of_the_nics() {
         assert_eq!(taken.len(), 2);
         for (pool, taken) in plan.pools.iter().zip(taken) {
             assert!((pool.size.to_mib_ceil()..=2 * pages).contains(&u64::from(taken)), "{pages}");
+        }
+    }
+}
+
+#[test]
+fn pool_on_another_node_does_not_cost_workers_or_control_queues() {
+    let (fake, text) = two_sockets(&[(E810_100G, 0), (E810_100G, 1)]);
+    let text = text.replace("kind =", "mtu = 9000\nkind =");
+    let ample = planned(&fake, &text);
+    for (numa, share) in shares(&ample.pools, ample.memory.amount) {
+        // As many as `sluice host setup` reserves.
+        let pages = (share.to_mib_ceil() + 512).div_ceil(2);
+        fake.hugepages(numa, 2048, pages, pages);
+    }
+
+    let plan = planned(&fake, &text);
+
+    assert_eq!((plan.workers.len(), plan.memory.has_control_buffers), (8, true));
+    assert_eq!(advice(&fake, &text), [""; 0]);
+}
+
+#[test]
+fn spare_buffers_fit_the_hugepages_of_their_own_node() {
+    let (fake, nics) = two_sockets(&[(X710, 0), (X710, 1)]);
+    for memory in ["auto", "1GiB"] {
+        for pages in 16..80 {
+            fake.hugepages(1, 2048, pages, pages);
+            let plan = planned(&fake, &format!("memory = '{memory}'\n{nics}"));
+            let pool = plan.pools[1];
+            let extra = u64::from(pool.spare + pool.hand_over) * (u64::from(pool.data_room) + 384);
+            assert!(pool.size.0 + extra <= pages << 21, "{memory}, {pages} pages");
+            assert!(u64::from(hugepages_by_node(&plan)[1]) <= 2 * pages, "{memory}, {pages} pages");
         }
     }
 }
