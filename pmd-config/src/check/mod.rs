@@ -210,15 +210,7 @@ fn run_checks(node: &NodeFile, host: &Host, findings: &mut Findings) -> Option<P
     let mut host = host.clone();
     if let Some(holder) = holder {
         host.memory.release(&host.root, holder.pid);
-        findings.warn(
-            "daemon",
-            format!(
-                "sluiced ({holder}) is running with the `control.socket` or `state` of this node \
-                 file: the resources that it holds are not checked"
-            ),
-            "none needed to restart it with this file; a second daemon needs its own \
-             `control.socket` and `state`",
-        );
+        running_daemon(node, holder, findings);
     }
     let host = &host;
     let context = Context { node, host, holder };
@@ -244,6 +236,21 @@ fn run_checks(node: &NodeFile, host: &Host, findings: &mut Findings) -> Option<P
         );
     }
     plan
+}
+
+/// Reports a daemon that holds the node file's socket or state. For the host's own node file that is the normal case.
+fn running_daemon(node: &NodeFile, holder: Holder, findings: &mut Findings) {
+    let text = format!(
+        "sluiced ({holder}) is running with the `control.socket` or `state` of this node file: the \
+         resources that it holds are not checked"
+    );
+    if node.source == NodeFile::DEFAULT_PATH {
+        findings.ok("daemon", text);
+    } else {
+        let fix = "none needed to restart it with this file; a second daemon needs its own \
+                   `control.socket` and `state`";
+        findings.warn("daemon", text, fix);
+    }
 }
 
 /// Under systemd, replaces the plan's hugepage fix, which lasts only until reboot, with `sluice host setup`.

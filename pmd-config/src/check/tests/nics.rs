@@ -1,7 +1,7 @@
 //! Tests of the host check for PCI NICs.
 
 use super::{assert_ok, assert_problem, check, node, problems, problems_in};
-use crate::check::{Report, check_for_operator};
+use crate::check::{Report, Severity, check_for_operator};
 use crate::probe::Environment;
 use crate::probe::tests::FakeHost;
 
@@ -192,7 +192,10 @@ fn hugepages_of_running_daemon_count_as_available() {
     assert_eq!(check(&node(&text), &fake.probe()).problems(), 1);
     let lock = std::fs::File::open(fake.path("state/lock")).unwrap();
     lock.lock().unwrap();
-    assert_eq!(check(&node(&text), &fake.probe()).problems(), 0);
+    let report = check(&node(&text), &fake.probe());
+    assert_eq!(report.problems(), 0);
+    let daemon = &report.findings()[0];
+    assert_eq!((daemon.subject.as_str(), daemon.severity), ("daemon", Severity::Ok));
 }
 
 #[test]
