@@ -212,6 +212,7 @@ impl Control {
     fn follow_links(&mut self, now: Duration) {
         let site = self.shared.site();
         for change in self.links.poll(&self.hotplug.table, &site.tables, &mut self.view) {
+            self.protocol.notify_links();
             self.hotplug.is_compile_due = true;
             if change.to == LinkState::Removed {
                 self.lose_device(now, change.interface);

@@ -143,7 +143,7 @@ impl Publisher {
     /// worker runs.
     pub(super) fn poll(&mut self) -> Epoch {
         let mut images = self.images.lock();
-        images.mailboxes.poll();
+        images.poll();
         let applied: Vec<Epoch> = images.mailboxes.applied().collect();
         drop(images);
         for ((handle, view), epoch) in self.workers.iter().zip(&self.shared.workers).zip(&applied) {

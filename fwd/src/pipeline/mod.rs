@@ -217,6 +217,11 @@ impl<F: Frame> Worker<F> {
         self.egress.counters.publish()
     }
 
+    /// Whether frames are waiting for the protocol thread.
+    pub fn has_protocol_frames(&self) -> bool {
+        self.egress.protocol.has_frames()
+    }
+
     /// Counts frames that another worker [handed over](Io::hand_over) and that a device accepted.
     pub fn count_handover_sent(&mut self, tx_metas: &[TxMeta]) {
         self.egress.count_handover_sent(tx_metas);

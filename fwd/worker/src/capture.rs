@@ -1,7 +1,10 @@
 //! Starts and stops captures on a running worker.
 
+use std::sync::Arc;
+
 use fwd::Worker;
 use fwd::capture::{CAPTURES, CaptureId, CaptureWriter};
+use rte_rs::Parker;
 use rtrb::{Consumer, Producer, RingBuffer};
 
 use crate::frame::MbufFrame;
@@ -20,6 +23,7 @@ enum Command {
 pub struct CaptureControl {
     commands: Producer<Command>,
     returned: Consumer<Box<CaptureWriter>>,
+    worker: Arc<Parker>,
 }
 
 /// The worker's end of the command ring.
@@ -30,10 +34,13 @@ pub(crate) struct CaptureCommands {
     returned: Producer<Box<CaptureWriter>>,
 }
 
-pub(crate) fn channel() -> (CaptureControl, CaptureCommands) {
+pub(crate) fn channel(worker: Arc<Parker>) -> (CaptureControl, CaptureCommands) {
     let (commands, taken) = RingBuffer::new(COMMANDS);
     let (back, returned) = RingBuffer::new(COMMANDS);
-    (CaptureControl { commands, returned }, CaptureCommands { commands: taken, returned: back })
+    (
+        CaptureControl { commands, returned, worker },
+        CaptureCommands { commands: taken, returned: back },
+    )
 }
 
 impl CaptureControl {
@@ -42,13 +49,19 @@ impl CaptureControl {
     #[must_use]
     pub fn start(&mut self, tap: Box<CaptureWriter>) -> bool {
         self.reclaim();
-        self.commands.slots() > CAPTURES && self.commands.push(Command::Start(tap)).is_ok()
+        self.commands.slots() > CAPTURES && self.send(Command::Start(tap))
     }
 
     /// Asks the worker to stop a capture that was [started](Self::start).
     pub fn stop(&mut self, id: CaptureId) {
         // Cannot fail: `start` reserved room.
-        drop(self.commands.push(Command::Stop(id)));
+        self.send(Command::Stop(id));
+    }
+
+    fn send(&mut self, command: Command) -> bool {
+        let is_queued = self.commands.push(command).is_ok();
+        self.worker.unpark();
+        is_queued
     }
 
     /// Whether the worker has taken every command, so that it captures all frames from now on.
@@ -63,6 +76,10 @@ impl CaptureControl {
 }
 
 impl CaptureCommands {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.commands.is_empty()
+    }
+
     /// Executes at most one command. Call it between iterations.
     #[inline]
     pub(crate) fn poll(&mut self, worker: &mut Worker<MbufFrame>) {

@@ -8,7 +8,9 @@ use arrayvec::ArrayVec;
 use bridge_model::types::InterfaceId;
 use fwd::counters::TxMeta;
 use fwd::{BURST, FrameBurst};
+use rte_rs::Parker;
 use rtrb::{Consumer, Producer, RingBuffer};
+use std::sync::Arc;
 
 /// Frames to VMs leave one in this many slots free, so that a flood to VMs displaces no frame of a trunk or a tunnel.
 const RESERVED_SHARE: usize = 8;
@@ -43,6 +45,10 @@ pub(crate) struct HandOver {
     /// The rings to the other workers, by worker index.
     outbound: Vec<Option<Producer<HandedOver>>>,
     inbound: Vec<Consumer<HandedOver>>,
+    /// This worker's parker.
+    pub(crate) parker: Arc<Parker>,
+    /// The parkers of all workers, by worker index.
+    parkers: Vec<Arc<Parker>>,
 }
 
 impl HandOver {
@@ -54,6 +60,8 @@ impl HandOver {
                 let (producer, consumer) = (from != to).then(|| RingBuffer::new(capacity)).unzip();
                 mesh[from].outbound.push(producer);
                 mesh[to].inbound.extend(consumer);
+                let parker = Arc::clone(&mesh[to].parker);
+                mesh[from].parkers.push(parker);
             }
         }
         mesh
@@ -63,6 +71,11 @@ impl HandOver {
     #[inline]
     pub(crate) const fn has_peers(&self) -> bool {
         !self.inbound.is_empty()
+    }
+
+    /// Whether no worker has a dedicated core, where it must not make the system call that ends a park.
+    pub(crate) fn can_peers_unpark(&self) -> bool {
+        self.parkers.iter().all(|parker| parker.is_enabled())
     }
 
     /// Moves frames from the front of `frames` into the ring of `route`, and returns how many fitted.
@@ -81,11 +94,15 @@ impl HandOver {
         let count = ring.slots().saturating_sub(reserved).min(frames.len()).min(tx_metas.len());
         let Ok(chunk) = ring.write_chunk_uninit(count) else { return 0 };
         let entries = frames.drain(..count).zip(tx_metas);
-        chunk.fill_from_iter(entries.map(|(frame, &tx_meta)| HandedOver {
+        let pushed = chunk.fill_from_iter(entries.map(|(frame, &tx_meta)| HandedOver {
             frame,
             tx_meta,
             interface,
-        }))
+        }));
+        if let Some(owner) = self.parkers.get(route.owner) {
+            owner.unpark();
+        }
+        pushed
     }
 
     /// Whether the ring of `route` may take a chained TSO frame. The chains in a ring hold no more mbufs than a full

@@ -4,6 +4,7 @@ use crate::backoff::Sharing;
 use crate::capture::{self, CaptureControl};
 use crate::io::DpdkIo;
 use crate::links::Links;
+use crate::listener::Listener;
 use crate::originate::{Originator, channel};
 use crate::ports::{Attachment, WorkerPorts};
 use crate::run::{Change, Loop, Rings};
@@ -11,7 +12,7 @@ use crate::schedule::Pace;
 use crate::stall::{self, STALL, StallClassifier, StallCounts, Stalls};
 use bridge_model::types::InterfaceId;
 use fwd::{Worker, WorkerParts};
-use rte_rs::{Eal, LcoreError, LcoreThread, Mempool};
+use rte_rs::{Eal, LcoreError, LcoreThread, Mempool, Parker};
 use rtrb::{Consumer, Producer, RingBuffer};
 use std::cell::Cell;
 use std::path::PathBuf;
@@ -79,6 +80,9 @@ pub(crate) struct Shared {
     pub(crate) hand_over_lost: AtomicU64,
     /// The path of the worker thread's `/proc` status file.
     status: OnceLock<PathBuf>,
+    /// Enabled on a shared core. Every thread that gives the worker work unparks it afterwards.
+    pub(crate) parker: Arc<Parker>,
+    pub(crate) listener: Listener,
 }
 
 #[inline]
@@ -189,7 +193,14 @@ impl Heartbeat {
     /// Returns a baseline for [`Progress::is_past`], and makes the next iteration poll idle VMs too.
     pub fn mark(&self) -> Progress {
         self.0.sweep.store(true, Ordering::SeqCst);
-        self.progress()
+        let progress = self.progress();
+        self.unpark();
+        progress
+    }
+
+    /// Makes a parked worker run two iterations. Call it after publishing an image.
+    pub fn unpark(&self) {
+        self.0.parker.unpark();
     }
 }
 
@@ -226,12 +237,16 @@ pub struct Stopped {
 pub fn spawn(eal: &Eal, plan: WorkerPlan) -> Result<WorkerHandle, SpawnError> {
     let WorkerPlan { name, cpu, sharing, ports, links, pool, parts } = plan;
     let stall_ticks = rte_rs::ticks_per_second(eal) / u64::from(1_000_000 / STALL.subsec_micros());
-    let shared = Arc::new(Shared::default());
+    let parker = Arc::clone(&ports.hand_over.parker);
+    if sharing != Sharing::Dedicated {
+        parker.enable().map_err(|source| SpawnError::Thread { name: name.clone(), source })?;
+    }
+    let shared = Arc::new(Shared { parker: Arc::clone(&parker), ..Shared::default() });
     let (originator, originated) = channel(pool.clone(), Arc::clone(&shared));
     // Each change is returned to the control thread, so that the worker frees nothing.
     let (changes, change) = RingBuffer::new(CHANGES);
     let (back, returned) = RingBuffer::new(CHANGES);
-    let (capture_control, taps) = capture::channel();
+    let (capture_control, taps) = capture::channel(parker);
     let rings = Rings { originated, changes: change, returned: back, taps };
     let (started, report) = mpsc::sync_channel(1);
     let body = {
@@ -364,7 +379,7 @@ impl WorkerHandle {
     /// Gives the worker its queues of one more device. Returns the attachment if too many changes are pending.
     pub(crate) fn attach(&mut self, attachment: Attachment) -> Result<(), Attachment> {
         self.reclaim();
-        match self.changes.push(Change::Attach(Box::new(attachment))) {
+        match self.send(Change::Attach(Box::new(attachment))) {
             Ok(()) => Ok(()),
             Err(rtrb::PushError::Full(Change::Attach(back) | Change::Detach(back))) => Err(*back),
         }
@@ -376,7 +391,13 @@ impl WorkerHandle {
         // Preallocate room for the queues, since the worker must not allocate.
         let empty =
             Attachment { receive: Vec::with_capacity(RX_QUEUES), ..Attachment::empty(interface) };
-        self.changes.push(Change::Detach(Box::new(empty))).is_ok()
+        self.send(Change::Detach(Box::new(empty))).is_ok()
+    }
+
+    fn send(&mut self, change: Change) -> Result<(), rtrb::PushError<Change>> {
+        self.changes.push(change)?;
+        self.shared.parker.unpark();
+        Ok(())
     }
 
     /// Returns the queues of a detached device, if the worker has given any back.
@@ -397,6 +418,7 @@ impl WorkerHandle {
     /// frames that the others hand over.
     pub fn request_stop(&self) {
         self.shared.stop.store(true, Ordering::Relaxed);
+        self.shared.parker.unpark();
     }
 
     /// Stops the worker: it stops receiving, sends queued frames, and returns its queues. Returns `None` if its thread

@@ -152,6 +152,11 @@ impl DpdkIo {
         worker.count_handover_lost(self.hand_over.close_outbound() as u64);
     }
 
+    /// Whether every other worker would unpark this one for frames that it hands over.
+    pub(crate) fn can_peers_unpark(&self) -> bool {
+        self.hand_over.can_peers_unpark()
+    }
+
     /// Whether all incoming hand-over rings are closed and empty.
     pub(crate) fn is_hand_over_done(&self) -> bool {
         self.hand_over.is_done()

@@ -24,6 +24,7 @@ mod handle;
 mod hold;
 mod io;
 mod links;
+mod listener;
 mod offload;
 mod originate;
 mod ports;

@@ -70,6 +70,26 @@ impl Originator {
         self.worker.iterations()
     }
 
+    /// Makes a parked worker run two iterations.
+    pub fn unpark(&self) {
+        self.worker.parker.unpark();
+    }
+
+    /// Whether the worker shares its core, and so can wake a thread that [listens](Self::listen).
+    pub fn is_shared(&self) -> bool {
+        self.worker.parker.is_enabled()
+    }
+
+    /// Makes a worker on a shared core unpark the calling thread once, when it has put a frame into its protocol ring.
+    /// Check the ring after this call and before parking.
+    pub fn listen(&self) {
+        self.worker.listener.arm();
+    }
+
+    pub fn stop_listening(&self) {
+        self.worker.listener.disarm();
+    }
+
     /// Queues a frame for sending unchanged on an interface. It is counted for `port`.
     pub fn send(
         &mut self,
@@ -122,6 +142,8 @@ impl Originator {
         }
         let mbuf =
             self.pool.frame(frame).ok_or(OriginateError::NoBuffer { octets: frame.len() })?;
-        self.ring.push(to(MbufFrame::from(mbuf))).map_err(|_| OriginateError::Full)
+        self.ring.push(to(MbufFrame::from(mbuf))).map_err(|_| OriginateError::Full)?;
+        self.unpark();
+        Ok(())
     }
 }

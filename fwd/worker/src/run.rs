@@ -1,6 +1,6 @@
 //! The run-to-completion loop.
 
-use crate::backoff::{Backoff, Sharing};
+use crate::backoff::{Backoff, Rest, Sharing};
 use crate::capture::CaptureCommands;
 use crate::frame::MbufFrame;
 use crate::handle::Shared;
@@ -13,7 +13,7 @@ use crate::schedule::{Iteration, Pace, Polling, Schedule, Sweep};
 use arrayvec::ArrayVec;
 use bridge_model::types::InterfaceId;
 use fwd::{BURST, FrameBurst, Pause, Worker};
-use rte_rs::RxQueue;
+use rte_rs::{Parker, RxQueue};
 use rtrb::{Consumer, Producer};
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -24,6 +24,8 @@ const ORIGINATE_BURST: usize = 8;
 const QUEUES: usize = 2048;
 /// The time for which a stopping worker waits for others that still hand it frames.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
+/// The longest park. Even an idle worker begins iterations, so the watchers of stalls need not know about parking.
+const PARK_LIMIT: Duration = Duration::from_millis(20);
 
 /// A change of the devices of a running worker.
 #[derive(Debug)]
@@ -61,11 +63,14 @@ pub(crate) struct Loop {
     rings: Rings,
     /// This iteration installed a new image or changed devices.
     has_changed: bool,
+    /// A frame on any RX queue would end a park.
+    are_queues_parkable: bool,
 }
 
 impl Loop {
     pub(crate) fn new(worker: Worker<MbufFrame>, io: DpdkIo, rings: Rings, pace: Pace) -> Self {
-        Self { worker, io, receive: Schedule::new(QUEUES), pace, rings, has_changed: false }
+        let receive = Schedule::new(QUEUES);
+        Self { worker, io, receive, pace, rings, has_changed: false, are_queues_parkable: true }
     }
 
     pub(crate) fn attach(&mut self, attachment: &mut Attachment) {
@@ -76,6 +81,7 @@ impl Loop {
             self.receive.add(polled, polling);
         }
         self.io.attach(attachment);
+        self.review_queues();
     }
 
     fn detach(&mut self, attachment: &mut Attachment) {
@@ -84,6 +90,11 @@ impl Loop {
             attachment.receive.push(polled.queue);
         }
         self.io.detach(attachment);
+        self.review_queues();
+    }
+
+    fn review_queues(&mut self) {
+        self.are_queues_parkable = Parker::supports(self.receive.iter().map(|one| &one.queue));
     }
 
     /// Applies at most one device change. Called between iterations, when the TX buffers are empty.
@@ -174,7 +185,11 @@ impl Loop {
     /// Runs until asked to stop, then sends the queued frames. A gap of more than `stall` ticks between iterations
     /// counts as a stall.
     pub(crate) fn run(&mut self, sharing: Sharing, shared: &Shared, stall: u64) {
-        let mut backoff = Backoff::new(sharing);
+        let mut backoff = (sharing != Sharing::Dedicated).then(|| Backoff::new(sharing));
+        if backoff.is_some() {
+            // By default the kernel adds up to 50 us to every sleep to save wake-ups.
+            rte_rs::minimize_timer_slack();
+        }
         let (mut now, mut gap) = (rte_rs::ticks(), 0);
         let mut sweep = Sweep::Spare;
         while !shared.stop.load(Ordering::Relaxed) {
@@ -189,13 +204,50 @@ impl Loop {
             let end = rte_rs::ticks();
             (now, gap) = (end, end.wrapping_sub(now));
             shared.end_iteration(busy, gap);
-            if backoff.end_iteration(busy) {
+            if backoff.as_mut().is_some_and(|backoff| self.rest(backoff, shared, busy)) {
                 // A sleep does not count as a poll gap.
                 (now, gap) = (rte_rs::ticks(), 0);
                 shared.record_sleep(now.wrapping_sub(end));
+            } else if !busy {
+                std::hint::spin_loop();
             }
         }
         self.finish(shared);
+    }
+
+    /// Ends an iteration on a shared core, where system calls are allowed. Returns true if the worker slept or parked.
+    #[inline(never)]
+    #[expect(clippy::disallowed_methods, reason = "the worker's own clock, off the packet path")]
+    fn rest(&mut self, backoff: &mut Backoff, shared: &Shared, busy: bool) -> bool {
+        if busy && self.worker.has_protocol_frames() {
+            shared.listener.notify();
+        }
+        match backoff.end_iteration(busy, || self.can_park()) {
+            Rest::Poll => return false,
+            Rest::Sleep(time) => {
+                let begin = Instant::now();
+                std::thread::sleep(time);
+                backoff.record_sleep(time, begin.elapsed());
+            }
+            Rest::Park => {
+                let begin = Instant::now();
+                // Held frames wait for an image, whose publisher unparks the worker.
+                let open =
+                    self.receive.iter().filter(|one| !self.worker.holds_frames(one.interface));
+                let reason = shared.parker.park(open.map(|one| &one.queue), PARK_LIMIT);
+                backoff.record_park(reason, begin.elapsed());
+            }
+        }
+        true
+    }
+
+    /// Whether the worker has left nothing for its next iteration, and all new work would end a park.
+    fn can_park(&mut self) -> bool {
+        self.are_queues_parkable
+            && self.io.can_peers_unpark()
+            && self.rings.changes.is_empty()
+            && self.rings.taps.is_empty()
+            && self.worker.publish()
     }
 
     /// Sends the remaining frames of the control plane and of other workers, and frees every mbuf.

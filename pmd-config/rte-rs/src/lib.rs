@@ -37,6 +37,7 @@ mod mempool;
 mod nic;
 pub mod offload;
 mod packet;
+mod parker;
 mod pcap;
 mod priority;
 mod queue;
@@ -65,6 +66,7 @@ pub use nic::{
     NicReport, NicSettings,
 };
 pub use packet::xdp::XdpMode;
+pub use parker::{Parker, Unparked};
 pub use pcap::{FilterError, compile_filter};
 pub use priority::{PriorityGuard, PriorityMutex};
 pub use queue::{BURST, RxQueue, TxQueue};

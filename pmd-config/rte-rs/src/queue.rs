@@ -169,6 +169,12 @@ impl RxQueue {
         matches!(self.0, Receive::Vhost(_))
     }
 
+    /// The packet socket behind the queue, if it is one.
+    pub(crate) fn as_socket(&self) -> Option<&packet::Receiver> {
+        let Receive::Packet(receiver) = &self.0 else { return None };
+        Some(receiver)
+    }
+
     /// Whether received frames may carry a pending [`Offload`](crate::Offload). Such a frame must be finished, or sent
     /// on a queue that [accepts it](TxQueue::accepted_offloads).
     #[inline]

@@ -24,6 +24,7 @@ const POLL: Duration = Duration::from_micros(100);
 /// Publishes images to the workers. Lock order: after the learner's lock, before the gateway's.
 pub(in crate::control) struct Images {
     pub(in crate::control) mailboxes: fwd::Publisher,
+    workers: Vec<Heartbeat>,
     /// The newest image as compiled, without any fail-over applied. `None` for the first image, which has no leases and
     /// so no standby entries.
     newest: Option<Arc<Image>>,
@@ -33,9 +34,10 @@ pub(in crate::control) struct Images {
 impl Images {
     pub(in crate::control) const fn new(
         mailboxes: fwd::Publisher,
+        workers: Vec<Heartbeat>,
         keeper: Arc<LeaseKeeper>,
     ) -> Self {
-        Self { mailboxes, newest: None, keeper }
+        Self { mailboxes, workers, newest: None, keeper }
     }
 
     /// Publishes an image. The caller must first notify the gateway with [`Event::Publishing`].
@@ -47,15 +49,29 @@ impl Images {
         }
     }
 
+    /// Frees returned images, sends those that waited for room, and unparks workers that have one to pick up.
+    pub(in crate::control) fn poll(&mut self) {
+        self.mailboxes.poll();
+        if !self.mailboxes.is_current() {
+            self.unpark_workers();
+        }
+    }
+
     fn send(&mut self, failed_over: &FailedOver) {
         let Some(image) = &self.newest else { return };
         if failed_over.is_empty() {
-            return self.mailboxes.publish(image);
+            self.mailboxes.publish(image);
+        } else {
+            let changed = image.failed_over(failed_over).inspect_err(|error| {
+                tracing::error!(%error, "the fail-over has to wait for a compile");
+            });
+            self.mailboxes.publish(&changed.map_or_else(|_| Arc::clone(image), Arc::new));
         }
-        let changed = image.failed_over(failed_over).inspect_err(|error| {
-            tracing::error!(%error, "the fail-over has to wait for a compile");
-        });
-        self.mailboxes.publish(&changed.map_or_else(|_| Arc::clone(image), Arc::new));
+        self.unpark_workers();
+    }
+
+    fn unpark_workers(&self) {
+        self.workers.iter().for_each(Heartbeat::unpark);
     }
 }
 
@@ -100,7 +116,7 @@ pub(super) fn spawn(common: Arc<Common>) -> std::io::Result<JoinHandle<()>> {
 
 fn run_once(common: &Common, marks: &mut Option<Marks>) {
     let mut images = common.images.lock();
-    images.mailboxes.poll();
+    images.poll();
     let actions = common.keeper.handle(Event::Standby(gateway::Progress {
         tables: images.mailboxes.published(),
         have_emptied_queues: marks.as_ref().is_some_and(|marks| marks.are_passed(&common.workers)),

@@ -10,10 +10,10 @@
 //! ```
 //!
 //! The thread never waits for the control thread. A peer's failure takes effect through an atomic store that the
-//! workers read, and the control thread recompiles later. The thread sleeps for at most a millisecond at a time, so
-//! that BFD intervals of 10 ms hold during compiles.
+//! workers read, and the control thread recompiles later. So BFD intervals of 10 ms hold during compiles.
 
 mod lags;
+mod pacing;
 mod ping;
 mod poll_barrier;
 mod suppression;
@@ -256,10 +256,24 @@ pub struct Parts {
     pub pings: Arc<Inbox<crate::state::ping::Request>>,
 }
 
+/// The sending end of the thread's orders.
+#[derive(Debug)]
+struct Orders {
+    inbox: Arc<Inbox<Order>>,
+    thread: std::thread::Thread,
+}
+
+impl Orders {
+    fn put(&self, order: Order) {
+        self.inbox.put(order);
+        self.thread.unpark();
+    }
+}
+
 /// The control thread's handle to the protocol thread.
 #[derive(Debug)]
 pub struct ProtocolHandle {
-    orders: Arc<Inbox<Order>>,
+    orders: Arc<Orders>,
     reports: mpsc::Receiver<Report>,
     thread: Option<JoinHandle<()>>,
 }
@@ -269,11 +283,12 @@ pub struct ProtocolHandle {
 /// # Errors
 /// The thread cannot be spawned.
 pub fn spawn(parts: Parts) -> std::io::Result<ProtocolHandle> {
-    let orders = Arc::new(Inbox::default());
-    let given = Arc::clone(&orders);
+    let inbox = Arc::new(Inbox::default());
+    let given = Arc::clone(&inbox);
     let (reported, reports) = mpsc::channel();
     let thread = std::thread::Builder::new().name("sluice-proto".to_owned());
     let thread = thread.spawn(move || Thread::new(parts, given, reported).run())?;
+    let orders = Arc::new(Orders { inbox, thread: thread.thread().clone() });
     Ok(ProtocolHandle { orders, reports, thread: Some(thread) })
 }
 
@@ -281,6 +296,11 @@ impl ProtocolHandle {
     /// Sends the thread a new site. Does not block.
     pub fn set_site(&self, facts: Facts) {
         self.orders.put(Order::Site(Box::new(facts)));
+    }
+
+    /// Makes the thread read the state of the links. Does not block.
+    pub fn notify_links(&self) {
+        self.orders.thread.unpark();
     }
 
     /// Reports that all workers run the tables of the newest site. Does not block.

@@ -16,6 +16,7 @@ use protocols::underlay::Spread;
 use rtrb::Consumer;
 
 use super::lags::{Lags, Outgoing};
+use super::pacing::{Duty, Load, Outlook, Pacing, SLEEP, Sleep};
 use super::ping::Pings;
 use super::poll_barrier::PollBarrier;
 use super::suppression::Suppression;
@@ -29,12 +30,8 @@ use crate::drivers::failover::LeaseKeeper;
 use crate::state::clock::Clock;
 use crate::state::protocols::{ProtocolState, ProtocolView, Statistics};
 
-/// Maximum sleep during a switchover, announcements, pings or shutdown.
-const SLEEP: Duration = Duration::from_millis(1);
-/// Maximum sleep on a host without an underlay.
-const SLEEP_IDLE: Duration = Duration::from_millis(10);
-/// Minimum sleep under load. The thread has priority, so other threads would otherwise get no CPU.
-const SLEEP_BUSY: Duration = Duration::from_micros(50);
+/// Number of underlay packets in one iteration above which the thread counts as busy.
+const LIGHT_LOAD: usize = 32;
 /// Frames taken from one worker at a time.
 const BATCH: usize = 256;
 /// Interval at which the state is published for readers.
@@ -65,8 +62,7 @@ pub(super) struct Thread {
     statistics: Statistics,
     lateness: Lateness,
     poll_barrier: PollBarrier,
-    /// Maximum sleep while any protocol is active. A copy, because reading the fail-over timers takes a lock.
-    poll_interval: Duration,
+    pacing: Pacing,
     published: Duration,
     expired: Duration,
 }
@@ -90,6 +86,7 @@ impl Thread {
             requests,
             pings,
         } = parts;
+        let pacing = Pacing::new(originators.iter().all(Originator::is_shared));
         let mut thread = Self {
             clock,
             underlay: Underlay::new(seed, reports.clone(), Pings::new(pings)),
@@ -111,7 +108,7 @@ impl Thread {
             statistics: Statistics::default(),
             lateness: Lateness::default(),
             poll_barrier: PollBarrier::default(),
-            poll_interval: SLEEP,
+            pacing,
             published: Duration::ZERO,
             expired: Duration::ZERO,
         };
@@ -128,14 +125,14 @@ impl Thread {
         self.leases.attach_protocols(std::thread::current());
         while !self.follow_orders() {
             self.follow_links();
-            let frames = self.take_frames();
+            let load = self.take_frames();
             self.exchange_digests(self.clock.now());
             self.send_messages();
             self.send_pings();
             self.transmitter.announce();
             self.suppression.serve(self.clock.now());
             self.follow_time();
-            std::thread::park_timeout(if frames { SLEEP_BUSY } else { self.sleep_time() });
+            self.sleep(load);
         }
         // The LAGs of the underlay go last, because they carry the frames in flight and the notice to the peers.
         let underlay: Vec<_> = self.facts.table.links.iter().map(|link| link.interface).collect();
@@ -262,17 +259,23 @@ impl Thread {
         }
     }
 
-    /// Processes the frames from the workers. Returns true if there were any.
-    fn take_frames(&mut self) -> bool {
-        let mut any = false;
+    /// Processes the frames from the workers.
+    fn take_frames(&mut self) -> Load {
+        let (mut frames, mut is_underlay) = (0, true);
         for worker in 0..self.rings.len() {
             for _ in 0..BATCH {
                 let Some(Ok(frame)) = self.rings.get_mut(worker).map(Consumer::pop) else { break };
-                any = true;
+                frames += 1;
+                is_underlay &=
+                    matches!(frame.event, ProtocolEvent::Consumed(_) | ProtocolEvent::Copied(_));
                 self.handle_frame(worker, &frame);
             }
         }
-        any
+        match frames {
+            0 => Load::None,
+            1..=LIGHT_LOAD if is_underlay => Load::Light,
+            _ => Load::Heavy,
+        }
     }
 
     fn handle_frame(&mut self, worker: usize, frame: &ProtocolFrame) {
@@ -321,7 +324,9 @@ impl Thread {
         ) {
             // Process newly polled frames first: one of them may cancel the timeout.
             self.take_frames();
-            self.lateness.record(now, due);
+            // Batching counts as lateness.
+            self.lateness.record(now, due.min(self.underlay.machine.due().unwrap_or(due)));
+            self.pacing.record_timers(now, self.facts.table.peers.len());
             self.underlay.machine.tick(now);
             self.act(now);
             self.lags.tick(now);
@@ -329,11 +334,14 @@ impl Thread {
             // Advance the relay only to `met`, not to `now`: a digest received after `met` may refer to a frame that a
             // worker has not processed yet.
             self.replay(met);
+        } else if due.is_some() {
+            // The barrier counts iterations, which a parked worker does not run.
+            self.transmitter.originators.iter().for_each(Originator::unpark);
         }
         if now.saturating_sub(self.expired) >= EXPIRE_INTERVAL {
             self.expired = now;
             self.expire(now);
-            self.poll_interval = self.leases.timing().protocol_poll();
+            self.pacing.poll_interval = self.leases.timing().protocol_poll();
             let has_siblings = self.leases.with_gateway(|gateway| gateway.claims().has_siblings());
             self.underlay.machine.set_reach_test(now, has_siblings);
         }
@@ -347,28 +355,44 @@ impl Thread {
     }
 
     fn due(&self) -> Option<Duration> {
-        self.underlay.machine.due().into_iter().chain(self.lags.due()).chain(self.relay.due()).min()
+        let underlay = self.underlay.machine.due().map(|due| self.pacing.batched(due));
+        underlay.into_iter().chain(self.lags.due()).chain(self.relay.due()).min()
     }
 
-    fn sleep_time(&self) -> Duration {
+    fn duty(&self) -> Duty {
         let has_protocols = !self.facts.table.links.is_empty()
             || !self.lags.is_empty()
             || !self.facts.suppress.is_empty();
         let is_urgent = !self.relay.is_empty()
             || !self.transmitter.announcements.is_empty()
             || self.underlay.pings.is_waiting();
-        let longest = if is_urgent {
-            SLEEP
-        } else if has_protocols {
-            self.poll_interval
+        if is_urgent {
+            Duty::Urgent
+        } else if !has_protocols {
+            Duty::None
+        } else if self.uplink.is_settled() {
+            Duty::Listen
         } else {
-            SLEEP_IDLE
-        };
+            Duty::Watch
+        }
+    }
+
+    /// Sleeps until the next iteration is due. Orders and host messages end the sleep early.
+    fn sleep(&mut self, load: Load) {
         let now = self.clock.now();
-        // Back off while a deadline waits for a worker: polling at real-time priority would take that worker's CPU.
-        let back_off = self.poll_barrier.waited(now).min(SLEEP);
-        let pause = self.due().map_or(longest, |due| due.saturating_sub(now).max(back_off));
-        pause.clamp(SLEEP_BUSY, longest)
+        let waited = self.poll_barrier.waited(now);
+        let outlook = Outlook { load, duty: self.duty(), due: self.due(), waited };
+        match self.pacing.next_sleep(now, outlook) {
+            Sleep::Fixed(time) => std::thread::park_timeout(time),
+            Sleep::UntilFrame(time) => {
+                let workers = &self.transmitter.originators;
+                workers.iter().for_each(Originator::listen);
+                if self.rings.iter().all(Consumer::is_empty) {
+                    std::thread::park_timeout(time);
+                }
+                workers.iter().for_each(Originator::stop_listening);
+            }
+        }
     }
 
     fn expire(&mut self, now: Duration) {

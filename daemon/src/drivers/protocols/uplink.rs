@@ -41,6 +41,11 @@ impl Uplink {
         self.link
     }
 
+    /// Whether the underlay is healthy, so that no timer of the gateway depends on further reports.
+    pub(super) fn is_settled(&self) -> bool {
+        self.is_healthy && self.hold.is_none() && self.reach != Reach::Silent
+    }
+
     /// Re-evaluates underlay health. `has_no_link` means that no underlay link has carrier.
     pub(super) fn follow(
         &mut self,
@@ -58,7 +63,7 @@ impl Uplink {
             self.has_bfd = table.peers.iter().any(|peer| peer.bfd.is_some());
         }
         self.peers.clone_from(&table.peers);
-        // This runs every millisecond, so the healthy path stops at the first live peer and takes no lock.
+        // This runs in every iteration, so the healthy path stops at the first live peer and takes no lock.
         let reaches_peer =
             !self.has_bfd && peers.clone().any(|peer| peer.is_up) || !Peer::are_lost(peers.clone());
         let has_started = self.was_answered || table.peers.is_empty();

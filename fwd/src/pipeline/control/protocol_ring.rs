@@ -117,6 +117,11 @@ impl ProtocolSender {
         Self { ring, by_interface, too_big: limit(TOO_BIG_PER_SECOND), missed: false }
     }
 
+    /// Whether the protocol thread has yet to take some frame.
+    pub(in crate::pipeline) fn has_frames(&self) -> bool {
+        self.ring.slots() < self.ring.buffer().capacity()
+    }
+
     /// Sends an underlay protocol packet ([`ProtocolEvent::Consumed`], [`ProtocolEvent::Copied`]) received on `link` of
     /// `interface`, without the `pop` bytes of the link's tag. Returns false if it is rate-limited or the ring is full.
     #[inline(never)]

@@ -1,10 +1,11 @@
-//! Workers on kernel interfaces that come and go.
+//! Workers on kernel interfaces that come and go, and that they can park on.
 
-use crate::support::{Gateway, TestEnv, UP0, VM1, frame};
+use crate::support::{FarEnd, Gateway, INTERFACES, TestEnv, UP0, VM1, VM2, frame};
 use fwd_worker::Sharing;
 use nix::sched::{CloneFlags, unshare};
 use rte_rs::{DeviceSpec, LinkState};
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 #[track_caller]
 fn ip(words: &str) {
@@ -35,4 +36,68 @@ fn removed_kernel_interface_is_reported_and_others_keep_forwarding() {
         vm2.expect(&frame(0xff, 2, None, serial));
     }
     assert_eq!(gateway.counters().accounting().difference(), 0);
+}
+
+/// Starts two workers on veth pairs. Frames from `up0` to `vm1` are handed over.
+fn parking_gateway() -> (TestEnv, Gateway, [FarEnd; 3]) {
+    unshare(CloneFlags::CLONE_NEWNET).expect("tests of kernel interfaces run as root");
+    for name in INTERFACES {
+        ip(&format!("link add {name} type veth peer name far-{name}"));
+        // Without an address, the kernel sends nothing.
+        ip(&format!("link set {name} addrgenmode none"));
+        ip(&format!("link set far-{name} addrgenmode none"));
+    }
+    let env = TestEnv::new();
+    let veth = |name: &str| DeviceSpec::af_packet(name).unwrap();
+    let near = INTERFACES.map(|name| env.start(&veth(name)));
+    let far = INTERFACES.map(|name| env.far_on(&veth(&format!("far-{name}"))));
+    let mut gateway = Gateway::start(&env, 2, Sharing::Shared, near.into());
+    for interface in [UP0, VM1, VM2] {
+        gateway.wait_for_link(interface, LinkState::Up);
+    }
+    (env, gateway, far)
+}
+
+/// Waits for 100 ms in which no worker wakes more often than its parks time out.
+#[track_caller]
+fn wait_until_parked(gateway: &mut Gateway) {
+    gateway.wait(|gateway| {
+        let sleeps = || gateway.workers.iter().map(|one| one.observe().sleeps).sum::<u64>();
+        let before = sleeps();
+        std::thread::sleep(Duration::from_millis(100));
+        (2..=16).contains(&(sleeps() - before))
+    });
+}
+
+#[test]
+fn idle_workers_park_even_if_an_interface_is_down() {
+    let (_env, mut gateway, _far) = parking_gateway();
+    wait_until_parked(&mut gateway);
+
+    ip("link set vm2 down");
+
+    wait_until_parked(&mut gateway);
+}
+
+#[test]
+fn frames_and_marks_end_a_park_before_it_times_out() {
+    let (_env, mut gateway, [mut up0, mut vm1, _vm2]) = parking_gateway();
+    let heartbeat = gateway.workers[1].heartbeat();
+    wait_until_parked(&mut gateway);
+
+    // Without wake-ups, each of the ten steps would wait for a timeout of 20 ms.
+    gateway.wait(|_| {
+        let begin = Instant::now();
+        for serial in 0..5 {
+            std::thread::sleep(Duration::from_millis(1));
+            up0.send(&frame(0xff, 1, Some(10), serial));
+            vm1.expect(&frame(0xff, 1, None, serial));
+            std::thread::sleep(Duration::from_millis(1));
+            let mark = heartbeat.mark();
+            while !heartbeat.progress().is_past(mark) {
+                std::thread::sleep(Duration::from_micros(100));
+            }
+        }
+        begin.elapsed() < Duration::from_millis(80)
+    });
 }

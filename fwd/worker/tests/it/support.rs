@@ -85,7 +85,11 @@ impl TestEnv {
 
     /// The test's end of a link.
     pub(crate) fn far(&self, name: &str) -> FarEnd {
-        let (device, queues) = self.start(&self.memif(name, Role::Client));
+        self.far_on(&self.memif(name, Role::Client))
+    }
+
+    pub(crate) fn far_on(&self, spec: &DeviceSpec) -> FarEnd {
+        let (device, queues) = self.start(spec);
         FarEnd { device, queues, pool: self.pool.clone(), arrived: VecDeque::new() }
     }
 }

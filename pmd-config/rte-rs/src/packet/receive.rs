@@ -11,6 +11,7 @@ use arrayvec::ArrayVec;
 use dpdk_sys::rte_mbuf;
 use std::mem::MaybeUninit;
 use std::ops::Range;
+use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 
 /// Room for one super-frame of 64 KiB, or for a burst of ordinary frames.
@@ -52,8 +53,23 @@ impl Receiver {
     /// Fills `slots` from the front with buffers that the caller then owns, and returns their number.
     #[inline]
     pub(crate) fn receive(&mut self, slots: &mut [MaybeUninit<*mut rte_mbuf>]) -> usize {
-        let is_idle = !self.is_staged() && self.announced == 0 && !self.doorbell.has_pending();
-        if is_idle { 0 } else { self.fill(slots) }
+        if self.is_idle() { 0 } else { self.fill(slots) }
+    }
+
+    /// Whether no frame is waiting.
+    #[inline]
+    pub(crate) fn is_idle(&self) -> bool {
+        !self.is_staged() && self.announced == 0 && !self.doorbell.has_pending()
+    }
+
+    /// The socket, which is readable when a frame has arrived.
+    pub(crate) fn descriptor(&self) -> BorrowedFd<'_> {
+        self.open.socket.descriptor()
+    }
+
+    /// Discards the `ENETDOWN` of an interface that was down, which would end every `poll` at once.
+    pub(crate) fn clear_error(&self) {
+        self.open.socket.take_error();
     }
 
     #[inline]

@@ -8,7 +8,7 @@ use arrayvec::ArrayVec;
 use libc::{SOL_PACKET, SOL_SOCKET, c_int, iovec, mmsghdr, socklen_t};
 use std::mem::MaybeUninit;
 use std::ops::Range;
-use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
+use std::os::fd::{AsFd as _, AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
 
 /// Socket buffer size in bytes for each direction. The kernel doubles it for its own bookkeeping.
 const BUFFER: c_int = 2 << 20;
@@ -106,6 +106,10 @@ impl Socket {
             forced.or_else(|_| socket.set(SOL_SOCKET, limited, &BUFFER))?;
         }
         Ok(socket)
+    }
+
+    pub(super) fn descriptor(&self) -> BorrowedFd<'_> {
+        self.0.as_fd()
     }
 
     pub(super) fn as_raw(&self) -> RawFd {
