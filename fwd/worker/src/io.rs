@@ -1,7 +1,7 @@
 //! Implements the pipeline's `Io` trait on DPDK queues and mempools.
 
 use crate::frame::MbufFrame;
-use crate::hand_over::{Batch, HandOver};
+use crate::hand_over::{Batch, HandOver, Taken};
 use crate::links::Links;
 use crate::ports::{Attachment, Transmit};
 use arrayvec::ArrayVec;
@@ -12,7 +12,7 @@ use fwd::{BURST, FrameBurst, Io, Worker};
 use rte_rs::{AcceptedOffloads, Mempool, Offload, TxQueue, free_bulk};
 use wire::inner::flow_hash;
 
-/// Maximum number of frames taken from one hand-over ring per iteration, so that a backlog does not starve RX queues.
+/// Number of frames taken from one hand-over ring per iteration, so that a backlog does not starve RX queues.
 const HAND_OVER_BURST: usize = 4 * BURST;
 
 /// Number of bursts of copies after which a worker sends its TX buffers, if other workers share its pool. The pool is
@@ -31,6 +31,8 @@ pub(crate) struct DpdkIo {
     spares: FrameBurst<MbufFrame>,
     /// Number of times that `spares` was refilled since a copy was last refused. Stays 0 on a sole worker.
     refills: u32,
+    /// Whether `spares` was refilled in this iteration. A second refill shows a flood.
+    has_refilled: bool,
     /// Frames that were handed over by others and could not be sent. Each is counted as dropped.
     pub(crate) hand_over_lost: u64,
 }
@@ -94,6 +96,7 @@ impl DpdkIo {
             pool,
             spares: ArrayVec::new(),
             refills: 0,
+            has_refilled: false,
             hand_over_lost: 0,
         }
     }
@@ -115,29 +118,49 @@ impl DpdkIo {
         attachment.offloads = self.offloads.get_mut(index).and_then(Option::take);
     }
 
-    /// Sends frames that other workers handed over. Returns true if there were any.
+    /// Ends an iteration, after the flush: completes this worker's hand-overs, and sends frames that other workers
+    /// handed over. Returns true if there were any.
     #[inline]
     pub(crate) fn send_handed_over(&mut self, worker: &mut Worker<MbufFrame>) -> bool {
-        self.hand_over.has_peers() && self.take_over(worker, HAND_OVER_BURST)
+        if !self.hand_over.has_peers() {
+            return false;
+        }
+        self.has_refilled = false;
+        self.hand_over.end_flood();
+        self.take_over(worker, HAND_OVER_BURST, None)
     }
 
     /// Sends or drops every frame that was handed over before the call.
     pub(crate) fn drain_handed_over(&mut self, worker: &mut Worker<MbufFrame>) {
-        self.take_over(worker, usize::MAX);
+        self.take_over(worker, usize::MAX, None);
     }
 
-    /// Sends at most `limit` frames of each ring. Like this worker's own frames, those that a device does not accept
-    /// are dropped.
+    /// Sends about `limit` frames of each ring, or drops them for the reason `refusal`. Like this worker's own frames,
+    /// those that a device does not accept are dropped.
     ///
     /// For frames from a trunk to another kind of port, only the receiving worker checks the lease. If this worker
     /// stalls for the length of a lease, such frames may be sent late.
-    fn take_over(&mut self, worker: &mut Worker<MbufFrame>, limit: usize) -> bool {
-        self.hand_over.receive(limit, |interface, batch| {
+    fn take_over(
+        &mut self,
+        worker: &mut Worker<MbufFrame>,
+        limit: usize,
+        refusal: Option<DropReason>,
+    ) -> bool {
+        self.hand_over.receive(limit, &self.pool, |interface, taken| {
+            let batch = match taken {
+                Taken::Batch(batch) => batch,
+                Taken::Uncopied(frame, meta) => {
+                    worker.count_handover_drops(interface, [(frame, meta)], DropReason::NoBuffer);
+                    self.hand_over_lost += 1;
+                    return;
+                }
+            };
             if worker.is_standby(interface, rte_rs::ticks()) {
                 self.hand_over_lost += batch.drop_leased(worker, interface);
             }
-            let reason = match self.transmit.get_mut(interface.index()) {
-                Some(Some(Transmit::Own(queue))) if self.links.is_up(interface) => {
+            let reason = match (refusal, self.transmit.get_mut(interface.index())) {
+                (Some(reason), _) => reason,
+                (None, Some(Some(Transmit::Own(queue)))) if self.links.is_up(interface) => {
                     batch.send(worker, queue);
                     DropReason::TxFull
                 }
@@ -170,9 +193,7 @@ impl DpdkIo {
 
     /// Frees all held mbufs when the worker stops. A worker that still hands frames over then sees its ring abandoned.
     pub(crate) fn clear(&mut self, worker: &mut Worker<MbufFrame>) {
-        self.hand_over.receive(usize::MAX, |interface, batch| {
-            self.hand_over_lost += batch.drop_all(worker, interface, DropReason::Shutdown);
-        });
+        self.take_over(worker, usize::MAX, Some(DropReason::Shutdown));
         self.hand_over.close_inbound();
         free_bulk(&mut self.spares);
     }
@@ -200,7 +221,12 @@ impl DpdkIo {
                 // Less than a burst is left in the pool, so allocate singly.
                 return self.pool.allocate().map(MbufFrame::from);
             }
-            self.refills = self.refills.saturating_add(self.hand_over.has_peers().into());
+            if self.hand_over.has_peers() {
+                self.refills = self.refills.saturating_add(1);
+                if std::mem::replace(&mut self.has_refilled, true) {
+                    self.hand_over.begin_flood();
+                }
+            }
         }
         self.spares.pop()
     }

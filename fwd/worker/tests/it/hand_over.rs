@@ -6,7 +6,7 @@ use crate::support::{FarEnd, Gateway, HAND_OVER, TestEnv, UP0, VM1, frame};
 use bridge_model::catalog::reason::DropReason;
 use bridge_model::types::InterfaceId;
 use fwd::counters::{Owner, PortSnapshot};
-use fwd_worker::{DeviceAssignment, PortPlan, Sharing};
+use fwd_worker::{Attachment, DeviceAssignment, PortPlan, Sharing};
 use rte_rs::{Device, DeviceConfig, DeviceSpec, LinkState};
 
 const RING: u64 = HAND_OVER as u64;
@@ -139,31 +139,50 @@ fn l2_frames_handed_over_for_a_trunk_whose_lease_ends_meanwhile_are_dropped() {
     assert_eq!((up0.receive().len(), gateway.port("p2").tx.frames), (0, EXCESS));
 }
 
-/// Detaches `vm1` from the workers in this order, while frames for it arrive.
-#[track_caller]
-fn check_detach(order: [usize; 2]) {
+impl Gateway {
+    /// Detaches `vm1` from one worker, and returns that worker's queues of it.
+    #[track_caller]
+    fn detach_vm1(&mut self, worker: usize) -> Attachment {
+        assert!(self.workers[worker].detach(VM1));
+        let mut returned = None;
+        self.wait(|gateway| {
+            returned = gateway.workers[worker].reclaim();
+            returned.is_some()
+        });
+        returned.unwrap()
+    }
+}
+
+#[test]
+fn handed_over_frames_are_dropped_when_the_queue_owner_detaches_first() {
     let env = TestEnv::new();
     let (mut gateway, mut far) = Gateway::with_links(&env, 2, Sharing::Shared);
 
-    for worker in order {
-        assert!(gateway.workers[worker].detach(VM1));
-        gateway.wait(|gateway| gateway.workers[worker].reclaim().is_some());
+    for worker in [1, 0] {
+        drop(gateway.detach_vm1(worker));
         offer(&mut gateway, &mut far[0], &frame(0xff, 1, Some(10), 0), EXCESS);
     }
 
     gateway.stop_balanced();
     let p1 = gateway.port("p1");
     assert_eq!((p1.tx.frames, p1.drops[DropReason::TxLinkDown.index()]), (0, 2 * EXCESS));
+    assert_eq!(gateway.counters().accounting().handed_over, EXCESS);
 }
 
 #[test]
-fn handed_over_frames_are_dropped_when_the_queue_owner_detaches_first() {
-    check_detach([1, 0]);
-}
+fn handed_over_frames_are_sent_when_the_queue_owner_detaches_last() {
+    let env = TestEnv::new();
+    let (mut gateway, [mut up0, mut vm1, _vm2]) = congested(&env);
+    drop(gateway.detach_vm1(0));
+    offer(&mut gateway, &mut up0, &frame(0xff, 1, Some(10), 1), EXCESS);
 
-#[test]
-fn handed_over_frames_are_dropped_when_the_queue_owner_detaches_last() {
-    check_detach([0, 1]);
+    gateway.start_late_worker(&env);
+    (0..RING).for_each(|_| vm1.expect(&frame(0xff, 1, None, 0)));
+    drop(gateway.detach_vm1(1));
+
+    gateway.stop_balanced();
+    let p1 = gateway.port("p1");
+    assert_eq!((p1.tx.frames, p1.drops[DropReason::TxLinkDown.index()]), (RING, EXCESS));
 }
 
 #[test]
