@@ -50,6 +50,11 @@ fn nic_conditions(
         let message = format!("{damaged_rate:.1} frames/s arrive damaged or too long");
         list.push(condition(Reason::ReceiveErrors, message));
     }
+    if nic.needs_autoneg {
+        let message = "the driver cannot restore autonegotiation, so the link stays up when a worker stalls or \
+                       transit starts; use a link that needs none, or restart sluiced if the switch port was just slow";
+        list.push(condition(Reason::LinkSettingIgnored, message.to_owned()));
+    }
     // An underlay link needs promiscuous mode only on a LAG, whose MAC is not that of a member.
     let port = site.ports.iter().find(|port| {
         port.members.contains(name) || port.members.is_empty() && port.interface == *name
@@ -80,6 +85,7 @@ mod tests {
     const GOOD: NicReport = NicReport {
         speed_mbps: None,
         ignored: None,
+        needs_autoneg: false,
         queue_pairs: 1,
         is_promiscuous: true,
         unprotected: Vec::new(),
@@ -120,6 +126,12 @@ mod tests {
         for is_up in [true, false] {
             assert_eq!(link_mismatch(&GOOD, Some(10_000), is_up), None);
         }
+    }
+
+    #[test]
+    fn link_that_no_longer_follows_the_watchdog_is_reported() {
+        let kept_up = NicReport { needs_autoneg: true, ..GOOD };
+        assert_eq!(reasons("eth2", &kept_up, 0.0), [Reason::LinkSettingIgnored]);
     }
 
     #[test]

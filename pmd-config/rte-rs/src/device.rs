@@ -16,7 +16,6 @@ use crate::remedy::Diagnosis;
 use crate::stats::{ExtendedStatistic, Statistics};
 use crate::vhost::{SuperFrames, VhostError};
 use dpdk_sys::{rte_eth_stats, rte_eth_xstat, rte_eth_xstat_name};
-use nic::Nic;
 use open::Core;
 use start::Started;
 use std::fmt;
@@ -340,7 +339,7 @@ impl Ethdev {
 
     /// The NIC's operating state, or `None` if the device is not a NIC.
     fn nic(&self) -> Option<NicReport> {
-        self.core.nic().map(Nic::report)
+        self.core.nic().map(|nic| nic.report(&self.core))
     }
 
     /// Returns the link state. Queries the driver or the kernel, so call it from a control thread.

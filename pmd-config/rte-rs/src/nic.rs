@@ -29,6 +29,8 @@ pub struct NicReport {
     pub speed_mbps: Option<u32>,
     /// The setting that the driver does not apply, if any. The NIC runs without it.
     pub ignored: Option<IgnoredSetting>,
+    /// Whether the link is never taken down, because the driver would bring it back without autonegotiation.
+    pub needs_autoneg: bool,
     /// Number of data queue pairs.
     pub queue_pairs: u16,
     /// Whether the NIC is promiscuous, as far as its driver reports.

@@ -55,7 +55,8 @@ impl Nic {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn report(&self) -> NicReport {
+    pub(crate) fn report(&self, core: &Core) -> NicReport {
+        let needs_autoneg = self.needs_autoneg(core);
         let state = self.state();
         NicReport {
             speed_mbps: match state.link.carrier() {
@@ -63,6 +64,7 @@ impl Nic {
                 Carrier::Down => None,
             },
             ignored: self.ignored,
+            needs_autoneg,
             queue_pairs: state.queue_pairs,
             is_promiscuous: state.is_promiscuous,
             unprotected: state.unprotected.clone(),

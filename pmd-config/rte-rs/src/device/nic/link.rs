@@ -63,9 +63,13 @@ impl Nic {
         }
         // ice returns to its default FEC and flow control (`ice_phy_conf_link`).
         let done = core.set_link_up().and_then(|()| self.apply_link_settings(core));
-        self.recovery(core, |recovery| *recovery = Recovery::Restored(link_deadline()));
+        self.recovery(core, |recovery| recovery.record_restore(link_deadline()));
         self.state().link.release();
         done
+    }
+
+    pub(super) fn needs_autoneg(&self, core: &Core) -> bool {
+        self.recovery(core, |recovery| recovery.needs_autoneg()) == Some(true)
     }
 
     pub(super) fn start_link(&self, core: &Core) -> Result<(), DeviceError> {
@@ -137,13 +141,13 @@ mod tests {
         let nic = core.nic().unwrap();
         let state = || nic.recovery(&core, |recovery| *recovery).unwrap();
         nic.bring_link_up(&core).unwrap();
-        assert_eq!(state(), Recovery::Idle, "the link was not down");
+        assert_eq!(state(), Recovery::default(), "the link was not down");
         nic.take_link_down(&core).unwrap();
         nic.bring_link_up(&core).unwrap();
-        assert!(matches!(state(), Recovery::Restored(_)));
+        assert_ne!(state(), Recovery::default());
 
         core.set_link_down().unwrap();
-        nic.recovery(&core, |recovery| *recovery = Recovery::Restored(0));
+        nic.recovery(&core, |recovery| recovery.record_restore(0));
 
         assert_eq!([core.link(), core.link()], [LinkState::Down, LinkState::Removed]);
         let error = nic.take_link_down(&core).unwrap_err();

@@ -122,7 +122,7 @@ fn nic_without_flow_rules_starts_and_reports_unprotected_traffic() {
     let config = DeviceConfig { queues: 2, ..DeviceConfig::bridge(1500) };
     let layout = core.start(&config, &pool).unwrap().layout;
     assert_eq!((layout.receive_queues(), layout.transmit_queues()), (4, 4));
-    let unprotected = core.nic().unwrap().report().unprotected;
+    let unprotected = core.nic().unwrap().report(&core).unprotected;
     assert_eq!(unprotected, [ControlTraffic::Bfd4, ControlTraffic::Bfd6]);
 }
 
