@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use bridge_model::site;
 use bridge_model::text::Quoted;
-use bridge_model::topology::Host;
+use bridge_model::topology::{ControlPlane, Host, TunnelZone};
 use proto::v1::{ExportRequest, GetStatusRequest, ListInterfacesRequest};
 
 use super::check::format_errors;
@@ -29,8 +29,8 @@ pub(super) async fn run<W: Write>(
     // The configuration is pasted into FRR, where a wrapped line would be two commands.
     out.width = None;
     let view = async |member: &Client| {
-        let (host, taps) = read(client, member).await?;
-        let text = configuration(&host, &taps, given)?;
+        let (host, zone, taps) = read(client, member).await?;
+        let text = configuration(&host, zone.as_ref(), &taps, given)?;
         for neighbor in given.neighbors.iter().filter_map(|text| text.parse().ok()) {
             if let Some(doubt) = doubt(&host, neighbor, given.external) {
                 print_note(&format!("note: {doubt}"));
@@ -47,8 +47,11 @@ pub(super) async fn run<W: Write>(
     hosts::show(client, &given.hosts, out, view).await
 }
 
-/// Reads the object and the taps of `member`. The site comes from `client`, since an export is not relayed.
-async fn read(client: &Client, member: &Client) -> Result<(Host, Taps), Failure> {
+/// Reads the object, the EVPN zone and the taps of `member`. The site comes from `client`, since an export is not relayed.
+async fn read(
+    client: &Client,
+    member: &Client,
+) -> Result<(Host, Option<TunnelZone>, Taps), Failure> {
     let (mut state, mut config) = (member.state(), client.config());
     let name = member.call("read the status", state.get_status(GetStatusRequest {})).await?.host;
     let document = client.call("export the site", config.export(ExportRequest {})).await?.document;
@@ -65,7 +68,10 @@ async fn read(client: &Client, member: &Client) -> Result<(Host, Taps), Failure>
     let taps = all.interfaces.iter().filter(|interface| interface.kind == "tap");
     let taps = taps
         .map(|tap| (tap.name.clone(), tap.settings.get("interface").unwrap_or(&tap.name).clone()));
-    Ok((host.clone(), taps.collect()))
+    let mut zones = site.tunnel_zones.values();
+    let zone = zones
+        .find(|zone| zone.control_plane == ControlPlane::Evpn && zone.hosts.contains(&host.name));
+    Ok((host.clone(), zone.cloned(), taps.collect()))
 }
 
 /// Returns why `host` may not reach a BGP neighbour, if there is a reason.
@@ -89,9 +95,15 @@ fn doubt(host: &Host, neighbor: IpAddr, is_external: bool) -> Option<String> {
     ))
 }
 
-fn configuration(host: &Host, taps: &Taps, given: &Frr) -> Result<String, Failure> {
+fn configuration(
+    host: &Host,
+    zone: Option<&TunnelZone>,
+    taps: &Taps,
+    given: &Frr,
+) -> Result<String, Failure> {
     let lacks = |what: &str| Failure::Site(format!("hosts/{} has no {what}", host.name));
-    let vtep = host.vtep.v4.ok_or_else(|| lacks("IPv4 `vtep`, which EVPN needs; add one"))?;
+    let vtep = zone.map_or_else(|| host.vtep.addresses().next(), |zone| zone.controlled_vtep(host));
+    let vtep = vtep.ok_or_else(|| lacks("`vtep` of its zone's IP version; add one"))?;
     let links: Vec<_> = host
         .underlay
         .iter()
@@ -124,27 +136,46 @@ fn configuration(host: &Host, taps: &Taps, given: &Frr) -> Result<String, Failur
     let own =
         links.iter().flat_map(|(_, addresses)| *addresses).find(|address| address.addr() == vtep);
     if own.is_none() {
-        lines.extend(section("interface lo", [format!("ip address {vtep}/32")], "exit"));
+        let address = format!("{} address {vtep}/{}", family(vtep), host_len(vtep));
+        lines.extend(section("interface lo", [address], "exit"));
     }
     for route in &host.routes {
         lines.extend(
             route.via.iter().map(|via| format!("{} route {} {via}", family(*via), route.to)),
         );
     }
-    lines.push("ip nht resolve-via-default".to_owned());
+    lines.push(format!("{} nht resolve-via-default", family(vtep)));
     // Advertise only local routes, so that the host does not become a transit path between two leaves.
     lines.push("bgp as-path access-list own seq 5 permit ^$".to_owned());
     if !given.no_bfd {
         let timers = ["receive-interval 100", "transmit-interval 100"].map(str::to_owned);
         lines.extend(section("bfd", section("profile fabric", timers, "exit"), "exit"));
     }
-    let routed = own.is_none_or(|address| address.prefix_len() == 32).then_some(vtep.into());
-    let networks = routed.into_iter().chain(host.anycast_vtep.filter(IpAddr::is_ipv4));
-    lines.extend(router(given, vtep, networks));
+    let routed = own.is_none_or(|address| address.prefix_len() == host_len(vtep)).then_some(vtep);
+    let anycast = host.anycast_vtep.filter(|anycast| anycast.is_ipv4() == vtep.is_ipv4());
+    let id = router_id(host.vtep.v4.map_or(vtep, IpAddr::V4));
+    lines.extend(router(given, (id, vtep), routed.into_iter().chain(anycast)));
     Ok(lines.join("\n") + "\n")
 }
 
-fn router(given: &Frr, id: Ipv4Addr, networks: impl Iterator<Item = IpAddr>) -> Vec<String> {
+/// Returns an IPv4 VTEP itself. For IPv6 any unique number will do (RFC 6286), so this is an FNV-1a hash, within the
+/// unicast range that older routers insist on.
+fn router_id(vtep: IpAddr) -> Ipv4Addr {
+    let mix = |hash: u32, byte: u8| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
+    match vtep {
+        IpAddr::V4(address) => address,
+        IpAddr::V6(address) => {
+            let hash = address.octets().into_iter().fold(0x811c_9dc5, mix);
+            Ipv4Addr::from_bits(0x2000_0000 | (hash & 0x1fff_ffff))
+        }
+    }
+}
+
+fn router(
+    given: &Frr,
+    (id, vtep): (Ipv4Addr, IpAddr),
+    networks: impl Iterator<Item = IpAddr>,
+) -> Vec<String> {
     let mut lines = vec![
         format!("bgp router-id {id}"),
         // The anycast address is to be advertised only while a tap has it.
@@ -167,9 +198,17 @@ fn router(given: &Frr, id: Ipv4Addr, networks: impl Iterator<Item = IpAddr>) -> 
         Err(_) => format!("neighbor {neighbor} interface v6only peer-group fabric"),
     }));
     let unicast = networks
-        .map(|address| format!("network {address}/32"))
+        .map(|address| format!("network {address}/{}", host_len(address)))
+        .chain(vtep.is_ipv6().then(|| "neighbor fabric activate".to_owned()))
         .chain(["neighbor fabric filter-list own out".to_owned()]);
-    lines.extend(section("address-family ipv4 unicast", unicast, "exit-address-family"));
+    let head = if vtep.is_ipv4() {
+        "address-family ipv4 unicast"
+    } else {
+        // FRR would otherwise pass IPv4 routes from one leaf to the other, without the filter.
+        lines.insert(1, "no bgp default ipv4-unicast".to_owned());
+        "address-family ipv6 unicast"
+    };
+    lines.extend(section(head, unicast, "exit-address-family"));
     let evpn = ["neighbor fabric activate", "advertise-all-vni"].map(str::to_owned);
     lines.extend(section("address-family l2vpn evpn", evpn, "exit-address-family"));
     section(&format!("router bgp {}", given.asn), lines, "exit")
@@ -182,6 +221,10 @@ fn section(head: &str, body: impl IntoIterator<Item = String>, end: &str) -> Vec
 
 const fn family(address: IpAddr) -> &'static str {
     if address.is_ipv4() { "ip" } else { "ipv6" }
+}
+
+const fn host_len(address: IpAddr) -> u8 {
+    if address.is_ipv4() { 32 } else { 128 }
 }
 
 #[cfg(test)]
@@ -221,8 +264,27 @@ mod tests {
         let taps = Taps::from([("tap0".to_owned(), "tap0".to_owned())]);
         for (option, has_bfd) in [("--external", true), ("--no-bfd", false)] {
             let given = Command::parse_from(["frr", "--asn=1", "--neighbor=tap0", option]).frr;
-            let printed = configuration(&site.hosts["a"], &taps, &given).unwrap();
+            let printed = configuration(&site.hosts["a"], None, &taps, &given).unwrap();
             assert_eq!(printed.contains("bfd"), has_bfd, "{printed}");
         }
+    }
+
+    #[test]
+    fn ipv6_vtep_is_advertised_in_the_ipv6_family() {
+        let text = "hosts: [{name: a, vtep: '2001:db8::1', \
+                    underlay: [{interface: up0, addresses: '2001:db8:1::1/64', kernel: tap0}]}]";
+        let site = site::parse("site.yaml", text).unwrap();
+        let taps = Taps::from([("tap0".to_owned(), "tap0".to_owned())]);
+        let given = Command::parse_from(["frr", "--asn=1", "--neighbor=tap0"]).frr;
+        let printed = configuration(&site.hosts["a"], None, &taps, &given).unwrap();
+        for part in [
+            "interface lo\n ipv6 address 2001:db8::1/128\n",
+            " no bgp default ipv4-unicast\n",
+            "ipv6 unicast\n  network 2001:db8::1/128\n  neighbor fabric activate\n",
+        ] {
+            assert!(printed.contains(part), "{printed}");
+        }
+        let id = |vtep: &str| router_id(vtep.parse().unwrap());
+        assert_ne!(id("2001:db8:1::1"), id("2001:db8:2::1"));
     }
 }

@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -54,7 +54,7 @@ pub fn remove_mirror() -> io::Result<()> {
 
 async fn drive(
     session: &Session,
-    anycast: &watch::Sender<Option<Ipv4Addr>>,
+    anycast: &watch::Sender<Option<IpAddr>>,
     mut probes: Receiver<vty::Answer>,
 ) -> io::Result<Infallible> {
     let started = Instant::now();
@@ -90,7 +90,10 @@ async fn drive(
             anycast.send_replace(adapter.anycast());
             tokio::select! {
                 events = session.events() => events.into_iter().for_each(|event| adapter.event(event)),
-                Some((probe, unadvertised)) = probes.recv() => {
+                Some(vty::Answer { probe, unadvertised, has_ipv6 }) = probes.recv() => {
+                    if let Some(has_ipv6) = has_ipv6 {
+                        adapter.set_ipv6_support(has_ipv6);
+                    }
                     adapter.probe(started.elapsed(), probe);
                     adapter.record_unadvertised(unadvertised);
                 }

@@ -1,14 +1,15 @@
 //! Kernel objects, notifications and requests, independent of their netlink encoding.
 
 use std::fmt;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 
 use bridge_model::types::{IndividualMac, Vni};
 use ipnet::IpNet;
 
 /// The kernel device group (ASCII "SL") of all mirror devices. Devices in other groups are never changed.
 pub(crate) const GROUP: u32 = 0x534c;
-/// Address label that marks the anycast address as added by Sluice.
+/// Address label that marks an IPv4 anycast address as added by Sluice. IPv6 has no labels, so there the mark is a
+/// metric of [`GROUP`].
 pub(crate) const ANYCAST_LABEL: &str = "sluice-anycast";
 
 pub(crate) type IfIndex = u32;
@@ -49,7 +50,7 @@ impl fmt::Display for Device {
 /// The local end of a VXLAN device, whose address FRR advertises as the next hop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Endpoint {
-    pub address: Ipv4Addr,
+    pub address: IpAddr,
     pub udp_port: u16,
 }
 
@@ -106,7 +107,7 @@ pub(crate) enum Object {
     Link(Link),
     Entry(IfIndex, Entry),
     NextHop(u32, FdbNextHop),
-    Anycast(IfIndex, Ipv4Addr),
+    Anycast(IfIndex, IpAddr),
 }
 
 /// A notification, or an item of a dump.
@@ -136,8 +137,8 @@ pub(crate) enum Request {
     DeleteAll,
     Advertise(Vni, IfIndex, IndividualMac),
     Withdraw(Vni, IfIndex, IndividualMac),
-    AddAnycast(IfIndex, Ipv4Addr),
-    DeleteAnycast(IfIndex, Ipv4Addr),
+    AddAnycast(IfIndex, IpAddr),
+    DeleteAnycast(IfIndex, IpAddr),
 }
 
 impl Request {

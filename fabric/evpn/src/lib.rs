@@ -28,4 +28,5 @@ pub fn parse_all(bytes: &[u8]) -> usize {
     messages.filter(|message| is_understood((message.message_type(), message.payload()))).count()
         + vty::neighbors(bytes).map_or(0, |neighbors| neighbors.len())
         + usize::from(vty::has_own_path(bytes))
+        + usize::from(vty::has_ipv6_vteps(bytes))
 }

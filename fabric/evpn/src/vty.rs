@@ -3,7 +3,7 @@
 
 use std::convert::Infallible;
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -25,27 +25,36 @@ const MAX_ANSWER_LEN: usize = 16 << 20;
 /// The sockets of FRR's other routing daemons. If one runs, the anycast address need not be in BGP.
 const IGP_SOCKETS: [&str; 4] = ["ospfd.vty", "isisd.vty", "fabricd.vty", "ripd.vty"];
 
-/// A probe result, and the anycast address if FRR does not advertise it.
-pub(crate) type Answer = (Probe, Option<Ipv4Addr>);
+/// The first release of FRR that takes a VXLAN device's IPv6 address as its VTEP.
+const IPV6_VTEP_VERSION: (u32, u32) = (10, 6);
+
+#[derive(Debug)]
+pub(crate) struct Answer {
+    pub probe: Probe,
+    /// The anycast address, if FRR does not advertise it.
+    pub unadvertised: Option<IpAddr>,
+    /// Whether FRR supports IPv6 VTEPs; `None` if it does not answer.
+    pub has_ipv6: Option<bool>,
+}
 
 /// Sends a probe result at every interval, and at once when an FRR daemon exits. `anycast` has the address that FRR
 /// should advertise.
 pub(crate) async fn watch(
     run_dir: &Path,
-    anycast: Receiver<Option<Ipv4Addr>>,
+    anycast: Receiver<Option<IpAddr>>,
     probes: Sender<Answer>,
 ) -> Infallible {
     loop {
         let Err(fault) = follow(run_dir, &anycast, &probes).await;
         // A send error can be ignored: the receiver is dropped together with this future.
-        let _ = probes.send((Err(fault), None)).await;
+        let _ = probes.send(Answer { probe: Err(fault), unadvertised: None, has_ipv6: None }).await;
         sleep(INTERVAL).await;
     }
 }
 
 async fn follow(
     run_dir: &Path,
-    anycast: &Receiver<Option<Ipv4Addr>>,
+    anycast: &Receiver<Option<IpAddr>>,
     probes: &Sender<Answer>,
 ) -> Result<Infallible, String> {
     let mut zebra = Vty::connect(run_dir, "zebra").await?;
@@ -54,18 +63,20 @@ async fn follow(
     if !serde_json::from_slice::<Value>(&evpn).is_ok_and(|evpn| evpn.get("numVnis").is_some()) {
         return Err("EVPN is off in FRR; `sluice fabric frr` prints a configuration".into());
     }
+    let has_ipv6 = Some(has_ipv6_vteps(&zebra.query(b"show version\0").await?));
     loop {
         let answer = bgpd.query(b"show bgp l2vpn evpn summary json\0").await?;
         // Without a BGP instance, some versions answer in plain text.
         let probe = Ok(neighbors(&answer).unwrap_or_default());
         let mut unadvertised = *anycast.borrow();
         if let Some(address) = unadvertised {
-            let command = format!("show bgp ipv4 unicast {address} json\0");
+            let family = if address.is_ipv4() { "ipv4" } else { "ipv6" };
+            let command = format!("show bgp {family} unicast {address} json\0");
             if has_own_path(&bgpd.query(command.as_bytes()).await?) || runs_igp(run_dir).await {
                 unadvertised = None;
             }
         }
-        let _ = probes.send((probe, unadvertised)).await;
+        let _ = probes.send(Answer { probe, unadvertised, has_ipv6 }).await;
         tokio::select! {
             biased;
             _ = zebra.stream.read_u8() => return Err("FRR's zebra has exited; start FRR".into()),
@@ -145,4 +156,25 @@ pub(crate) fn has_own_path(route: &[u8]) -> bool {
     let is_set = |path: &Value, key: &str| path[key].as_bool() == Some(true);
     let mut paths = route["paths"].as_array().into_iter().flatten();
     paths.any(|path| is_set(path, "valid") && is_set(path, "sourced"))
+}
+
+/// Whether the answer to `show version`, such as `FRRouting 10.6.1 (gw-a) on Linux`, names a release with IPv6 VTEPs.
+pub(crate) fn has_ipv6_vteps(answer: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(answer);
+    let version = text.split_whitespace().nth(1).unwrap_or_default();
+    let mut numbers = version.split(['.', '-']).map_while(|number| number.parse::<u32>().ok());
+    let major = numbers.next();
+    major.zip(numbers.next()).is_some_and(|release| release >= IPV6_VTEP_VERSION)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::has_ipv6_vteps;
+
+    #[test]
+    fn ipv6_vteps_need_frr_10_6() {
+        let has = |version| has_ipv6_vteps(format!("FRRouting {version} (a) on Linux").as_bytes());
+        assert_eq!(["8.4.4", "10.3", "10.5.4", "x"].map(has), [false; 4]);
+        assert_eq!(["10.6.0", "10.10-dev", "11.0"].map(has), [true; 3]);
+    }
 }

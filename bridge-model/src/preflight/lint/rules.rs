@@ -196,9 +196,7 @@ impl Rules<'_> {
         let misfit = match zone.control_plane {
             _ if controlled.next().is_some() => Incompatibility::SecondController,
             ControlPlane::Ovsdb if host.anycast_vtep.is_some() => Incompatibility::Anycast,
-            ControlPlane::Ovsdb | ControlPlane::Evpn if zone.controlled_vtep(host)?.is_ipv6() => {
-                Incompatibility::Ipv6
-            }
+            ControlPlane::Ovsdb if zone.controlled_vtep(host)?.is_ipv6() => Incompatibility::Ipv6,
             _ => return None,
         };
         Some(Problem::Controller(zone.name.clone(), misfit))

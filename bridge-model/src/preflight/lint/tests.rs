@@ -94,7 +94,7 @@ tunnelZones: [{{name: dc, kind: vxlan, hosts: [a], controlPlane: {zone}}}]"
         ("", "ovsdb, udpPort: 8472", Some(Problem::OvnPort(8472))),
         (anycast, "ovsdb", misfit(Incompatibility::Anycast)),
         (anycast, "evpn, udpPort: 8472", None),
-        ("", "evpn, ipVersion: ipv6", misfit(Incompatibility::Ipv6)),
+        ("", "evpn, ipVersion: ipv6", None),
         ("", second, misfit(Incompatibility::SecondController)),
         ("", "api, ipVersion: ipv6", None),
     ] {

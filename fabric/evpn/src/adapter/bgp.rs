@@ -110,12 +110,6 @@ impl Bgp {
 }
 
 fn routes_received(site: &Site, probe: Probe) -> Result<u64, String> {
-    if site.vtep.is_ipv6() {
-        return Err(format!(
-            "EVPN needs an IPv4 VTEP, not {}; set ipVersion: ipv4 on tunnelZones/{}",
-            site.vtep, site.zone
-        ));
-    }
     let mut neighbors = probe?;
     neighbors.retain(|neighbor| {
         neighbor.is_established

@@ -5,7 +5,6 @@
 //! deferred until FRR is running again.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 use std::time::Duration;
 
 use bridge_model::types::{IndividualMac, Vni};
@@ -175,8 +174,7 @@ impl Adapter {
 
     fn endpoint(&self) -> Option<Endpoint> {
         let site = self.site.as_ref()?;
-        let IpAddr::V4(address) = site.vtep else { return None };
-        Some(Endpoint { address, udp_port: site.udp_port })
+        Some(Endpoint { address: site.vtep, udp_port: site.udp_port })
     }
 
     /// Adds or removes the anycast address on the taps. FRR advertises the address while any device has it. Taps are

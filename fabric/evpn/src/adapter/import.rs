@@ -86,6 +86,14 @@ impl Adapter {
         self.record_probe(&probe);
         self.outbox.extend(self.bgp.count_sessions(&probe));
         let Some(site) = &self.site else { return };
+        let probe = if self.lacks_ipv6 && site.vtep.is_ipv6() {
+            Err(format!(
+                "the IPv6 VTEP {} needs FRR 10.6 or later; upgrade FRR, or set ipVersion: ipv4 on tunnelZones/{}",
+                site.vtep, site.zone
+            ))
+        } else {
+            probe
+        };
         self.outbox.extend(self.bgp.probe(now, site, probe).map(Update::Health));
         if self.bgp.is_trusted(now) {
             let expired = replace(&mut self.import.expiring, take(&mut self.import.missing));

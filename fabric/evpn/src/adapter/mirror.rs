@@ -50,7 +50,7 @@ pub(super) struct Mirror {
     next_hops: BTreeMap<u32, FdbNextHop>,
     /// The MACs whose target is a next-hop group.
     pub multihomed: BTreeSet<(Vni, IndividualMac)>,
-    pub anycast: BTreeSet<(IfIndex, Ipv4Addr)>,
+    pub anycast: BTreeSet<(IfIndex, IpAddr)>,
 }
 
 impl Mirror {

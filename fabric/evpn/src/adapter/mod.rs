@@ -26,6 +26,8 @@ pub(crate) struct Adapter {
     mirror: Mirror,
     changed: Changed,
     bgp: bgp::Bgp,
+    /// Whether FRR is known to be too old for IPv6 VTEPs. It would advertise its router ID in their place.
+    lacks_ipv6: bool,
     /// The number of probes in a row in which FRR has not advertised the anycast address.
     anycast_misses: u32,
     export: export::State,
@@ -58,9 +60,18 @@ impl Adapter {
         self.changed.devices.extend(&self.vnis);
     }
 
+    /// Records whether the running FRR supports IPv6 VTEPs.
+    pub(crate) fn set_ipv6_support(&mut self, has_ipv6: bool) {
+        if std::mem::replace(&mut self.lacks_ipv6, !has_ipv6) == has_ipv6
+            && let Some(site) = self.site.clone()
+        {
+            self.set_site(site);
+        }
+    }
+
     fn set_site(&mut self, site: Site) {
         let vnis = site.bridges.values().filter_map(|bridge| bridge.vni);
-        let vnis: BTreeSet<_> = vnis.filter(|_| site.vtep.is_ipv4()).collect();
+        let vnis: BTreeSet<_> = vnis.filter(|_| site.vtep.is_ipv4() || !self.lacks_ipv6).collect();
         self.changed.devices.extend(vnis.symmetric_difference(&self.vnis));
         self.changed.routes |= self.site.as_ref().is_none_or(|old| old.links != site.links);
         let has_same_endpoint = |old: &Site| (old.vtep, old.udp_port) == (site.vtep, site.udp_port);

@@ -20,7 +20,8 @@ const BRIDGE: IfIndex = 10;
 const PORT: IfIndex = 11;
 const VXLAN: IfIndex = 12;
 const TAP: IfIndex = 2;
-const ENDPOINT: Endpoint = Endpoint { address: Ipv4Addr::new(192, 0, 2, 1), udp_port: 4789 };
+const ENDPOINT: Endpoint =
+    Endpoint { address: IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), udp_port: 4789 };
 const STEP: Duration = Duration::from_millis(200);
 const SIBLING: u8 = 2;
 
@@ -356,7 +357,7 @@ fn sessions_are_counted_while_frr_answers() {
 
 #[test]
 fn anycast_address_that_stays_unadvertised_is_a_problem() {
-    let (mut rig, address) = (Rig::up(), Ipv4Addr::new(198, 51, 100, 1));
+    let (mut rig, address) = (Rig::up(), IpAddr::from([198, 51, 100, 1]));
     let miss = |rig: &mut Rig, times: u32| {
         (0..times).for_each(|_| rig.adapter.record_unadvertised(Some(address)));
         rig.updates()
@@ -369,4 +370,20 @@ fn anycast_address_that_stays_unadvertised_is_a_problem() {
     rig.adapter.record_unadvertised(None);
 
     assert!(matches!(rig.updates()[..], [Update::Problem { message: None, .. }]));
+}
+
+#[test]
+fn ipv6_vtep_is_mirrored_unless_frr_is_too_old() {
+    let vtep: IpAddr = "2001:db8::1".parse().unwrap();
+    let create = Role::ALL
+        .map(|role| Request::Create(Device(vni(), role), Endpoint { address: vtep, ..ENDPOINT }));
+    for has_ipv6 in [true, false] {
+        let mut rig = Rig::default();
+        rig.adapter.event(Event::Site(Site { vtep, own_vtep: vtep, ..site() }));
+        rig.adapter.set_ipv6_support(has_ipv6);
+        let updates = rig.healthy_for(QUIET + STEP);
+        assert_eq!(rig.requests() == create, has_ipv6);
+        assert_eq!(updates.contains(&Update::Health(Health::Up)), has_ipv6);
+        assert_eq!(format!("{updates:?}").contains("needs FRR 10.6"), !has_ipv6);
+    }
 }

@@ -9,7 +9,7 @@ use netlink_packet_core::{NLA_HEADER_SIZE, NetlinkBuffer, NlasIterator, parse_ip
 
 use super::uapi;
 use crate::kernel::{
-    ANYCAST_LABEL, Endpoint, Entry, FdbNextHop, IfIndex, Link, Notice, Object, Route, Target,
+    ANYCAST_LABEL, Endpoint, Entry, FdbNextHop, GROUP, IfIndex, Link, Notice, Object, Route, Target,
 };
 
 /// The messages of a datagram.
@@ -97,7 +97,7 @@ fn endpoint(info: Attributes<'_>) -> Option<Endpoint> {
     info.text(libc::IFLA_INFO_KIND).filter(|kind| *kind == "vxlan")?;
     let data = Attributes(info.get(libc::IFLA_INFO_DATA)?);
     Some(Endpoint {
-        address: data.array::<4>(uapi::IFLA_VXLAN_LOCAL)?.into(),
+        address: data.address(uapi::IFLA_VXLAN_LOCAL).or(data.address(uapi::IFLA_VXLAN_LOCAL6))?,
         udp_port: u16::from_be_bytes(data.array(uapi::IFLA_VXLAN_PORT)?),
     })
 }
@@ -127,9 +127,15 @@ fn entry(payload: &[u8]) -> Option<Object> {
 }
 
 fn anycast(payload: &[u8]) -> Option<Object> {
-    let (header, attributes) = Attributes::after_header::<{ uapi::IFADDRMSG_LEN }>(payload)?;
-    attributes.text(libc::IFA_LABEL).filter(|label| *label == ANYCAST_LABEL)?;
-    Some(Object::Anycast(number_at(&header, 4)?, attributes.array::<4>(libc::IFA_LOCAL)?.into()))
+    let (header @ [family, ..], attributes) =
+        Attributes::after_header::<{ uapi::IFADDRMSG_LEN }>(payload)?;
+    let is_marked = if family == uapi::AF_INET6 {
+        attributes.number(uapi::IFA_RT_PRIORITY) == Some(GROUP)
+    } else {
+        attributes.text(libc::IFA_LABEL) == Some(ANYCAST_LABEL)
+    };
+    let address = attributes.address(libc::IFA_LOCAL).or(attributes.address(libc::IFA_ADDRESS));
+    Some(Object::Anycast(number_at(&header, 4)?, address.filter(|_| is_marked)?))
 }
 
 fn next_hop(payload: &[u8]) -> Option<Object> {

@@ -1,6 +1,6 @@
 //! Writes rtnetlink messages.
 
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 
 use bridge_model::types::IndividualMac;
 use netlink_packet_core::{
@@ -30,7 +30,9 @@ pub(super) fn request(request: Request, sequence: u32) -> Vec<u8> {
         Request::Advertise(_, port, mac) => one(libc::RTM_NEWNEIGH, upsert, entry(port, mac)),
         Request::Withdraw(_, port, mac) => one(libc::RTM_DELNEIGH, 0, entry(port, mac)),
         Request::AddAnycast(tap, address) => {
-            one(libc::RTM_NEWADDR, NLM_F_CREATE | NLM_F_EXCL, anycast(tap, address))
+            // The kernel announces a new IPv6 address only after a moment, in which the request may be repeated.
+            let flags = if address.is_ipv4() { NLM_F_CREATE | NLM_F_EXCL } else { upsert };
+            one(libc::RTM_NEWADDR, flags, anycast(tap, address))
         }
         Request::DeleteAnycast(tap, address) => one(libc::RTM_DELADDR, 0, anycast(tap, address)),
     }
@@ -76,7 +78,10 @@ fn create(device @ Device(vni, role): Device, endpoint: Endpoint) -> Vec<u8> {
         Role::Vxlan => {
             let data = vec![
                 number(uapi::IFLA_VXLAN_ID, vni.get()),
-                bytes(uapi::IFLA_VXLAN_LOCAL, &endpoint.address.octets()),
+                match endpoint.address {
+                    IpAddr::V4(address) => bytes(uapi::IFLA_VXLAN_LOCAL, &address.octets()),
+                    IpAddr::V6(address) => bytes(uapi::IFLA_VXLAN_LOCAL6, &address.octets()),
+                },
                 bytes(uapi::IFLA_VXLAN_PORT, &endpoint.udp_port.to_be_bytes()),
                 bytes(uapi::IFLA_VXLAN_LEARNING, &[0]),
             ];
@@ -123,16 +128,20 @@ fn entry(port: IfIndex, mac: IndividualMac) -> Vec<u8> {
     .concat()
 }
 
-/// Encodes an `ifaddrmsg` for the anycast address, as a /32 on the tap.
-fn anycast(tap: IfIndex, address: Ipv4Addr) -> Vec<u8> {
-    let attributes =
-        [bytes(libc::IFA_LOCAL, &address.octets()), text(libc::IFA_LABEL, ANYCAST_LABEL)];
-    [
-        &[uapi::AF_INET, 32, 0, libc::RT_SCOPE_UNIVERSE][..],
-        &tap.to_ne_bytes(),
-        &emitted(&&attributes[..]),
-    ]
-    .concat()
+/// Encodes an `ifaddrmsg` for the anycast address, as a /32 or /128 on the tap.
+fn anycast(tap: IfIndex, address: IpAddr) -> Vec<u8> {
+    let (header, attributes) = match address {
+        IpAddr::V4(address) => (
+            [uapi::AF_INET, 32, 0, libc::RT_SCOPE_UNIVERSE],
+            [bytes(libc::IFA_LOCAL, &address.octets()), text(libc::IFA_LABEL, ANYCAST_LABEL)],
+        ),
+        // Other gateways have the same address, so duplicate address detection is off.
+        IpAddr::V6(address) => (
+            [uapi::AF_INET6, 128, uapi::IFA_F_NODAD, libc::RT_SCOPE_UNIVERSE],
+            [bytes(libc::IFA_LOCAL, &address.octets()), number(uapi::IFA_RT_PRIORITY, GROUP)],
+        ),
+    };
+    [&header[..], &tap.to_ne_bytes(), &emitted(&&attributes[..])].concat()
 }
 
 fn name(device: Device) -> DefaultNla {

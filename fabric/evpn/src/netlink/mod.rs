@@ -75,6 +75,7 @@ impl Monitor {
             libc::RTNLGRP_NEIGH,
             libc::RTNLGRP_IPV4_IFADDR,
             libc::RTNLGRP_IPV4_ROUTE,
+            libc::RTNLGRP_IPV6_IFADDR,
             libc::RTNLGRP_IPV6_ROUTE,
             uapi::RTNLGRP_NEXTHOP,
         ])?;
@@ -139,7 +140,7 @@ impl Client {
     pub(crate) fn objects(&mut self, mut each: impl FnMut(Notice)) -> io::Result<()> {
         for (table, family, header_len) in [
             (libc::RTM_GETLINK, uapi::AF_UNSPEC, uapi::IFINFOMSG_LEN),
-            (libc::RTM_GETADDR, uapi::AF_INET, uapi::IFADDRMSG_LEN),
+            (libc::RTM_GETADDR, uapi::AF_UNSPEC, uapi::IFADDRMSG_LEN),
             (uapi::RTM_GETNEXTHOP, uapi::AF_UNSPEC, uapi::NHMSG_LEN),
             (libc::RTM_GETNEIGH, uapi::AF_BRIDGE, uapi::NDMSG_LEN),
             (libc::RTM_GETNEIGH, uapi::AF_UNSPEC, uapi::NDMSG_LEN),
@@ -199,6 +200,46 @@ mod tests {
     use nix::sched::{CloneFlags, unshare};
 
     use super::Client;
+    use crate::kernel::{Device, Endpoint, Entry, Notice, Object, Request, Role};
+
+    fn objects(client: &mut Client) -> Vec<Object> {
+        let mut all = Vec::new();
+        let collect = |notice| {
+            if let Notice::New(object) = notice {
+                all.push(object);
+            }
+        };
+        client.objects(collect).unwrap();
+        all
+    }
+
+    #[test]
+    fn vteps_and_anycast_addresses_of_both_ip_versions_are_read_back() {
+        unshare(CloneFlags::CLONE_NEWNET).expect("tests of the kernel's tables run as root");
+        let mut client = Client::open().unwrap();
+        for (vni, own, far) in [(4, "192.0.2.1", "192.0.2.9"), (6, "2001:db8::1", "2001:db8::9")] {
+            let device = Device(bridge_model::types::Vni::new(vni).unwrap(), Role::Vxlan);
+            let endpoint = Endpoint { address: own.parse().unwrap(), udp_port: 4789 };
+            let add = [Request::Create(device, endpoint), Request::AddAnycast(1, endpoint.address)];
+            assert_eq!(client.execute(&add).unwrap(), []);
+            // The entry that FRR makes of a type 3 route.
+            let flood = format!("fdb append 00:00:00:00:00:00 dev {device} dst {far}");
+            assert!(Command::new("bridge").args(flood.split(' ')).status().unwrap().success());
+
+            let all = objects(&mut client);
+            let index = all.iter().find_map(|object| match object {
+                Object::Link(link) if link.endpoint == Some(endpoint) => Some(link.index),
+                _ => None,
+            });
+            let anycast = Object::Anycast(1, endpoint.address);
+            assert!(all.contains(&anycast), "{all:?}");
+            assert!(
+                all.contains(&Object::Entry(index.unwrap(), Entry::Flood(far.parse().unwrap())))
+            );
+            assert_eq!(client.execute(&[Request::DeleteAnycast(1, endpoint.address)]).unwrap(), []);
+            assert!(!objects(&mut client).contains(&anycast));
+        }
+    }
 
     #[test]
     fn routes_over_next_hop_objects_are_read_with_and_without_compat_mode() {

@@ -1,4 +1,4 @@
-//! Constants from Linux's `if_link.h`, `neighbour.h`, `nexthop.h`, `rtnetlink.h` and `veth.h` that `libc` lacks or
+//! Constants from Linux's `if_addr.h`, `if_link.h`, `neighbour.h`, `nexthop.h`, `rtnetlink.h` and `veth.h` that `libc` lacks or
 //! declares with a different type.
 
 pub(super) const AF_UNSPEC: u8 = 0;
@@ -23,7 +23,11 @@ pub(super) const IFLA_VXLAN_ID: u16 = 1;
 pub(super) const IFLA_VXLAN_LOCAL: u16 = 4;
 pub(super) const IFLA_VXLAN_LEARNING: u16 = 7;
 pub(super) const IFLA_VXLAN_PORT: u16 = 15;
+pub(super) const IFLA_VXLAN_LOCAL6: u16 = 17;
 pub(super) const VETH_INFO_PEER: u16 = 1;
+
+pub(super) const IFA_RT_PRIORITY: u16 = 9;
+pub(super) const IFA_F_NODAD: u8 = 2;
 
 pub(super) const NDA_MASTER: u16 = 9;
 pub(super) const NDA_NH_ID: u16 = 13;
