@@ -52,21 +52,6 @@ finish_checksum(struct rte_mbuf *frame)
 	memcpy(rte_pktmbuf_mtod_offset(frame, void *, field), &checksum, sizeof(checksum));
 }
 
-uint16_t
-sluice_vhost_receive(int vid, uint16_t ring, struct rte_mempool *pool, struct rte_mbuf **mbufs,
-		     uint16_t count)
-{
-	count = rte_vhost_dequeue_burst(vid, ring, pool, mbufs, count);
-	for (uint16_t at = 0; at < count; at++) {
-		struct rte_mbuf *frame = mbufs[at];
-		if ((frame->ol_flags & RTE_MBUF_F_RX_L4_CKSUM_MASK) == RTE_MBUF_F_RX_L4_CKSUM_NONE) {
-			finish_checksum(frame);
-			frame->ol_flags &= ~RTE_MBUF_F_RX_L4_CKSUM_MASK;
-		}
-	}
-	return count;
-}
-
 /* Describes the work that is left in a frame. False if the frame is to be finished at once. */
 static bool
 leave_undone(struct rte_mbuf *frame)
@@ -80,19 +65,42 @@ leave_undone(struct rte_mbuf *frame)
 	uint64_t flags = RTE_ETH_IS_IPV4_HDR(type) ? RTE_MBUF_F_TX_IPV4 : RTE_MBUF_F_TX_IPV6;
 	if ((type & RTE_PTYPE_L4_MASK) == RTE_PTYPE_L4_TCP)
 		flags |= RTE_MBUF_F_TX_TCP_CKSUM | (is_super ? RTE_MBUF_F_TX_TCP_SEG : 0);
-	else if ((type & RTE_PTYPE_L4_MASK) == RTE_PTYPE_L4_UDP && !is_super)
-		flags |= RTE_MBUF_F_TX_UDP_CKSUM;
+	else if ((type & RTE_PTYPE_L4_MASK) == RTE_PTYPE_L4_UDP)
+		flags |= RTE_MBUF_F_TX_UDP_CKSUM | (is_super ? RTE_MBUF_F_TX_UDP_SEG : 0);
 	else
 		return false;
 	if (lengths.l3_len >> RTE_MBUF_L3_LEN_BITS != 0 ||
 	    lengths.l2_len + lengths.l3_len + lengths.l4_len > frame->data_len)
 		return false;
+	if (flags & RTE_MBUF_F_TX_UDP_SEG) {
+		if (frame->pkt_len <= (uint32_t)lengths.l2_len + lengths.l3_len + frame->tso_segsz)
+			return false;
+		/* One checksum covers all fragments. */
+		finish_checksum(frame);
+	}
 
 	frame->ol_flags = flags;
 	frame->l2_len = lengths.l2_len;
 	frame->l3_len = lengths.l3_len;
 	frame->l4_len = lengths.l4_len;
 	return true;
+}
+
+uint16_t
+sluice_vhost_receive(int vid, uint16_t ring, struct rte_mempool *pool, struct rte_mbuf **mbufs,
+		     uint16_t count)
+{
+	count = rte_vhost_dequeue_burst(vid, ring, pool, mbufs, count);
+	for (uint16_t at = 0; at < count; at++) {
+		struct rte_mbuf *frame = mbufs[at];
+		if ((frame->ol_flags & RTE_MBUF_F_RX_LRO) && leave_undone(frame))
+			continue;
+		if ((frame->ol_flags & RTE_MBUF_F_RX_L4_CKSUM_MASK) == RTE_MBUF_F_RX_L4_CKSUM_NONE) {
+			finish_checksum(frame);
+			frame->ol_flags &= ~RTE_MBUF_F_RX_L4_CKSUM_MASK;
+		}
+	}
+	return count;
 }
 
 /* Without those in the caches of threads, which rte_mempool_avail_count would walk. */

@@ -13,13 +13,13 @@ static const uint64_t SLUICE_VHOST_FLAGS =
 	RTE_VHOST_USER_NET_COMPLIANT_OL_FLAGS | RTE_VHOST_USER_NET_STATS_ENABLE;
 static const uint64_t SLUICE_VHOST_SEGMENTATION =
 	1ULL << VIRTIO_NET_F_HOST_TSO4 | 1ULL << VIRTIO_NET_F_HOST_TSO6;
-/* A legacy driver takes GSO for every kind of segmentation. */
-static const uint64_t SLUICE_VHOST_LEGACY_OFFLOADS =
-	1ULL << VIRTIO_NET_F_HOST_UFO | 1ULL << VIRTIO_NET_F_GSO;
 
 static const uint64_t SLUICE_VHOST_CLIENT = RTE_VHOST_USER_CLIENT;
 
-/* rte_vhost_dequeue_burst, with the checksums finished that the VM left to its NIC. */
+/*
+ * rte_vhost_dequeue_burst, with the checksums finished that the VM left to its NIC. Super-frames get
+ * DPDK's transmit flags and header lengths: every VM is offered UFO, and the GSO of legacy virtio.
+ */
 uint16_t sluice_vhost_receive(int vid, uint16_t ring, struct rte_mempool *pool,
 			      struct rte_mbuf **mbufs, uint16_t count);
 
@@ -27,6 +27,8 @@ uint16_t sluice_vhost_receive(int vid, uint16_t ring, struct rte_mempool *pool,
 static const uint64_t SLUICE_TX_CHECKSUM = RTE_MBUF_F_TX_L4_MASK;
 static const uint64_t SLUICE_TX_UDP = RTE_MBUF_F_TX_UDP_CKSUM;
 static const uint64_t SLUICE_TX_TCP_SEG = RTE_MBUF_F_TX_TCP_SEG;
+/* The checksum of such a datagram is finished, although its flag is set. */
+static const uint64_t SLUICE_TX_UFO = RTE_MBUF_F_TX_UDP_SEG;
 static const uint64_t SLUICE_TX_IPV4 = RTE_MBUF_F_TX_IPV4;
 static const uint64_t SLUICE_TX_IPV6 = RTE_MBUF_F_TX_IPV6;
 
@@ -40,8 +42,8 @@ struct sluice_vhost_buffers {
 };
 
 /*
- * As sluice_vhost_receive, but TCP segmentation and the checksums of long frames stay undone. Such a
- * frame has DPDK's transmit flags and header lengths.
+ * As sluice_vhost_receive, but the checksums of long frames stay undone too, and super-frames wait in
+ * the ring while buffers are short.
  */
 uint16_t sluice_vhost_receive_offloaded(int vid, uint16_t ring, struct sluice_vhost_buffers *buffers,
 					struct rte_mbuf **mbufs, uint16_t count);

@@ -408,14 +408,13 @@ fn device_spec(interface: &PlannedInterface, index: usize) -> Result<DeviceSpec,
         PlannedDevice::Memif { role: side, socket, id, zero_copy: false } => {
             DeviceSpec::memif(&name, socket, *id, role(*side), mtu)
         }
-        PlannedDevice::VhostUser { role: side, socket, access, tso, legacy_offloads } => {
+        PlannedDevice::VhostUser { role: side, socket, access, tso } => {
             DeviceSpec::vhost_user(rte_rs::VhostSpec {
                 number: u16::try_from(index).unwrap_or(u16::MAX),
                 socket: socket.clone(),
                 role: role(*side),
                 access: access.clone(),
                 tso: *tso,
-                legacy_offloads: *legacy_offloads,
             })
         }
         PlannedDevice::VirtioUser { socket } => {

@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from .netns import PATIENCE
 
 CSUM, GUEST_CSUM, GUEST_TSO4, GUEST_TSO6, HOST_TSO4, HOST_TSO6 = (1 << bit for bit in (0, 1, 7, 8, 11, 12))
+GSO, HOST_UFO = 1 << 6, 1 << 14
 OFFLOADS = CSUM | GUEST_CSUM | GUEST_TSO4 | GUEST_TSO6 | HOST_TSO4 | HOST_TSO6
 _MERGEABLE, _PROTOCOL_FEATURES, _VERSION_1 = 1 << 15, 1 << 30, 1 << 32
 # Flags, type of segmentation, length of the headers, MSS, start and offset of the checksum, number of buffers.

@@ -287,7 +287,9 @@ fn connected_memif_can_be_removed_and_added_again() {
 fn af_xdp_trunk_recovers_from_a_kill_and_a_recreated_interface() {
     enter_new_namespaces();
     let (trunk, guest) = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
-    let (mut gateway, client) = start("", &INTERFACES.replacen("af_packet", "af_xdp", 1), SITE);
+    // The trunk lets the kernel choose its mode, and the access port, the last section, forces copies.
+    let interfaces = INTERFACES.replace("af_packet", "af_xdp") + "zero_copy = false\n";
+    let (mut gateway, client) = start("", &interfaces, SITE);
     client.wait_forwarding(2);
     assert_carries(&trunk, &guest, 1);
 

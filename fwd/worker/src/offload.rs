@@ -1,4 +1,4 @@
-//! Bursts from a VM that may use checksum offload and TSO.
+//! Bursts from a VM, which may use checksum offload, TSO and UFO.
 
 use crate::frame::MbufFrame;
 use crate::io::DpdkIo;

@@ -165,6 +165,10 @@ impl RxQueue {
     }
 
     /// Whether this is a VM's vhost-user queue. A host may have a thousand of them, most of them idle.
+    ///
+    /// Its frames may carry a pending [`Offload`](crate::Offload). Such a frame must be finished, or sent on a queue
+    /// that [accepts it](TxQueue::accepted_offloads).
+    #[inline]
     pub const fn is_vhost(&self) -> bool {
         matches!(self.0, Receive::Vhost(_))
     }
@@ -173,13 +177,6 @@ impl RxQueue {
     pub(crate) fn as_socket(&self) -> Option<&packet::Receiver> {
         let Receive::Packet(receiver) = &self.0 else { return None };
         Some(receiver)
-    }
-
-    /// Whether received frames may carry a pending [`Offload`](crate::Offload). Such a frame must be finished, or sent
-    /// on a queue that [accepts it](TxQueue::accepted_offloads).
-    #[inline]
-    pub const fn has_offloads(&self) -> bool {
-        matches!(&self.0, Receive::Vhost(receiver) if receiver.has_offloads())
     }
 
     /// Appends received frames to `burst`, at most [`BURST`] and as many as fit, and returns their number. Does not

@@ -65,9 +65,6 @@ pub struct VhostSpec {
     pub access: SocketAccess,
     /// Whether the VM is offered TCP segmentation, and frames may carry a pending [`Offload`].
     pub tso: bool,
-    /// Whether the VM is offered UFO and legacy GSO, although frames that need them are dropped. A VM that has
-    /// negotiated them cannot reconnect or migrate to a socket without.
-    pub legacy_offloads: bool,
 }
 
 /// Errors from starting a vhost-user device.

@@ -72,8 +72,6 @@ pub enum Kind<Nic = PciSelector> {
         access: SocketAccess,
         /// Whether the VM is offered TCP segmentation.
         tso: bool,
-        /// Whether the VM is offered UFO and legacy GSO.
-        legacy_offloads: bool,
     },
     /// The driver side of virtio, towards another process that offers vhost-user.
     VirtioUser {
@@ -509,12 +507,11 @@ impl Section<'_, '_, '_> {
         let socket = self.socket("/run/sluice-vm/vm1.sock");
         let access = vhost::read_access(self.fields, role);
         let tso = super::nic::read_bool(self.fields, "tso").unwrap_or(false);
-        let legacy_offloads = super::nic::read_bool(self.fields, "legacy_offloads").unwrap_or(true);
         let (role, At { value: socket, span }) = (role?, socket?);
         // Claim only the device side of the socket. A virtio-user interface claims the driver side, so it can connect
         // to our own vhost-user socket.
         self.claim(format!("the socket {}", socket.display()), span);
-        Some(Kind::VhostUser { role, socket, access, tso, legacy_offloads })
+        Some(Kind::VhostUser { role, socket, access, tso })
     }
 
     fn virtio_user(&mut self) -> Option<Kind> {

@@ -191,7 +191,6 @@ fn every_interface_kind_parses_with_defaults() {
         socket: "/v".into(),
         access: SocketAccess::default(),
         tso: false,
-        legacy_offloads: true,
     };
     assert_eq!(kind("kind = \"vhost-user\"\nsocket = \"/v\""), vhost);
     let virtio = Kind::VirtioUser { socket: "/v".into() };

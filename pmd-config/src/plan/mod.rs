@@ -24,6 +24,9 @@ pub use self::memory::{CACHE, Pages, PlannedMemory, PlannedPool};
 
 pub(crate) use self::memory::{hugepages_by_node, shares};
 
+/// Number of VMs from which the host check says that one worker serves them all.
+const MANY_VMS: usize = 8;
+
 /// A validated plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
@@ -173,8 +176,8 @@ impl PlannedDevice {
             Kind::Memif { role, socket, id, zero_copy } => {
                 Self::Memif { role, socket, id, zero_copy }
             }
-            Kind::VhostUser { role, socket, access, tso, legacy_offloads } => {
-                Self::VhostUser { role, socket, access, tso, legacy_offloads }
+            Kind::VhostUser { role, socket, access, tso } => {
+                Self::VhostUser { role, socket, access, tso }
             }
             Kind::VirtioUser { socket } => Self::VirtioUser { socket },
             Kind::Ring => Self::Ring,
@@ -313,6 +316,13 @@ pub(crate) fn plan(
         };
         findings.warn("workers", text, fix);
         return plan_with(count, findings);
+    }
+    // VMs do not add workers: their number says little about their load, and each worker takes a core from them.
+    let vms =
+        node.interfaces.iter().filter(|one| matches!(one.kind, Kind::VhostUser { .. })).count();
+    if is_automatic && wanted == 1 && vms >= MANY_VMS {
+        let text = format!("one serves all {vms} VMs; if it is busy, set workers = 2 or more");
+        findings.ok("workers", text);
     }
     plan_with(wanted, findings)
 }

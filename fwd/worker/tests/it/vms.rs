@@ -18,14 +18,7 @@ type Burst = ArrayVec<Mbuf, BURST>;
 
 fn vm_port(env: &TestEnv, folder: &Path, number: u16, role: Role) -> (Device, Queues) {
     let socket = folder.join(number.to_string());
-    let spec = VhostSpec {
-        number,
-        socket,
-        role,
-        access: SocketAccess::default(),
-        tso: false,
-        legacy_offloads: true,
-    };
+    let spec = VhostSpec { number, socket, role, access: SocketAccess::default(), tso: false };
     env.start(&DeviceSpec::vhost_user(spec).unwrap())
 }
 

@@ -73,6 +73,15 @@ impl Headers {
         self.end
     }
 
+    /// Returns the start of the IP header, the end of the headers that each IP fragment repeats, and for IPv6 the offset
+    /// of their last Next Header field.
+    pub(super) const fn unfragmentable(&self) -> (usize, usize, Option<usize>) {
+        match self.ip.version {
+            Version::V4 => (self.ip.start, self.ip.end, None),
+            Version::V6 { per_fragment: (end, next_at), .. } => (self.ip.start, end, Some(next_at)),
+        }
+    }
+
     /// Rewrites a segment's headers from the inside out, because a tunnel's checksum covers the inner headers.
     pub(super) fn rewrite(
         &self,
@@ -123,6 +132,8 @@ enum Version {
     /// `destination_at` is the offset of the final destination address, which may be in a routing header.
     V6 {
         destination_at: usize,
+        /// The end of the headers that routers read, and the offset of the last one's Next Header field.
+        per_fragment: (usize, usize),
     },
 }
 
@@ -156,16 +167,20 @@ impl Ip {
         const ROUTING: u8 = 43;
         const DESTINATION_OPTIONS: u8 = 60;
         let (mut protocol, mut end) = (*frame.get(start + 6)?, start + 40);
-        let mut destination_at = start + 24;
+        let (mut destination_at, mut per_fragment) = (start + 24, (end, start + 6));
         while matches!(protocol, HOP_BY_HOP | ROUTING | DESTINATION_OPTIONS) {
             let [next, len, routing_type, segments_left] = get(frame, end).ok()?;
             if protocol == ROUTING && segments_left > 0 {
                 // Mobile IPv6 and segment routing list the final destination first.
                 destination_at = matches!(routing_type, 2 | 4).then_some(end + 8)?;
             }
-            (protocol, end) = (next, end + (usize::from(len) + 1) * 8);
+            let next_start = end + (usize::from(len) + 1) * 8;
+            if protocol != DESTINATION_OPTIONS {
+                per_fragment = (next_start, end);
+            }
+            (protocol, end) = (next, next_start);
         }
-        Some(Self { version: Version::V6 { destination_at }, start, end, protocol })
+        Some(Self { version: Version::V6 { destination_at, per_fragment }, start, end, protocol })
     }
 
     /// Finds the inner IP header that ends at `end`. The virtio header does not give its start, and the tunnel header
@@ -239,7 +254,7 @@ impl Ip {
     fn payload_checksum(&self, segment: &[u8]) -> Result<u16, Malformed> {
         let addresses = match self.version {
             Version::V4 => Sum::default().bytes(&get::<8>(segment, self.start + 12)?),
-            Version::V6 { destination_at } => Sum::default()
+            Version::V6 { destination_at, .. } => Sum::default()
                 .bytes(&get::<16>(segment, self.start + 8)?)
                 .bytes(&get::<16>(segment, destination_at)?),
         };

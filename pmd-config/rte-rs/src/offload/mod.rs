@@ -1,14 +1,16 @@
 //! Software implementation of the offloads that a sender requests: checksums, and segmentation of super-frames (TSO,
-//! UDP segmentation, GRO) into wire frames.
+//! UDP segmentation, GRO, UFO) into wire frames.
 //!
 //! A `virtio_net_hdr` (virtio 1.2, section 5.1.6) describes the work. Neither it nor the frame is trusted: a container
 //! or a VM can write both. This module is independent of devices and buffers.
 #![forbid(unsafe_code)]
 
+mod fragments;
 mod headers;
 #[cfg(test)]
 mod tests;
 
+pub use fragments::Fragments;
 pub(crate) use headers::has_cwr;
 use headers::{Headers, SegmentPosition, Transport};
 use wire::checksum::Sum;

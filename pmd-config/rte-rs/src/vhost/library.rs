@@ -132,10 +132,7 @@ impl Socket {
         })?;
         let socket = Self(registration);
         let path = socket.0.path.as_ptr();
-        let mut withheld = if spec.tso { 0 } else { dpdk_sys::SLUICE_VHOST_SEGMENTATION };
-        if !spec.legacy_offloads {
-            withheld |= dpdk_sys::SLUICE_VHOST_LEGACY_OFFLOADS;
-        }
+        let withheld = if spec.tso { 0 } else { dpdk_sys::SLUICE_VHOST_SEGMENTATION };
         // SAFETY: the path is a C string.
         succeeded(unsafe { dpdk_sys::rte_vhost_driver_disable_features(path, withheld) })?;
         let callbacks = &raw const CALLBACKS.0;

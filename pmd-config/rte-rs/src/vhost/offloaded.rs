@@ -4,10 +4,12 @@
 use super::port::Port;
 use crate::mbuf::Mbuf;
 use crate::mempool::Mempool;
-use crate::offload::{self, Malformed, PartialChecksum, Segments};
+use crate::offload::{self, Fragments, Malformed, PartialChecksum, Segments};
 use crate::queue::BURST;
 use arrayvec::ArrayVec;
-use dpdk_sys::{SLUICE_TX_CHECKSUM, SLUICE_TX_IPV4, SLUICE_TX_TCP_SEG, SLUICE_TX_UDP};
+use dpdk_sys::{
+    SLUICE_TX_CHECKSUM, SLUICE_TX_IPV4, SLUICE_TX_TCP_SEG, SLUICE_TX_UDP, SLUICE_TX_UFO,
+};
 use std::sync::Arc;
 
 /// Feature bits for the offloads that a guest driver can receive (virtio 1.2, section 5.1.3).
@@ -56,7 +58,7 @@ pub enum OffloadError {
     NoBuffer,
 }
 
-/// The pending offloads of a frame from a VM: its checksum, and possibly TCP segmentation.
+/// The pending offloads of a frame from a VM: its checksum, and possibly TCP segmentation or UDP fragmentation.
 #[derive(Clone, Copy, Debug)]
 pub struct Offload {
     /// The virtio features that another VM needs to receive the frame as it is; `None` if no VM can.
@@ -70,10 +72,23 @@ pub struct Offload {
 enum Work {
     Checksum(PartialChecksum),
     Segmentation(Segments),
+    Fragmentation(Fragments),
+}
+
+/// The shape of the wire frames that are cut from a super-frame.
+#[derive(Clone, Copy, Debug)]
+struct Cut {
+    /// Length of the headers that each repeats.
+    head_len: usize,
+    /// Number of bytes to insert after them.
+    gap: usize,
+    /// Length of each but the last.
+    full_len: usize,
+    count: usize,
 }
 
 impl Offload {
-    /// Whether a frame from a queue [with offloads](crate::RxQueue::has_offloads) has a pending offload.
+    /// Whether a frame [from a VM](crate::RxQueue::is_vhost) has a pending offload.
     #[inline]
     pub const fn is_pending(frame: &Mbuf) -> bool {
         frame.head().ol_flags & SLUICE_TX_CHECKSUM != 0
@@ -86,15 +101,21 @@ impl Offload {
         let start = (lengths & 0x7f) as usize + (lengths >> 7 & 0x1ff) as usize;
         let mss = (lengths >> 24 & 0xffff) as usize;
         let (features, len) = (Some(features_for(frame)), frame.frame_len() as usize);
-        if flags & SLUICE_TX_TCP_SEG == 0 {
+        if flags & (SLUICE_TX_TCP_SEG | SLUICE_TX_UFO) == 0 {
             let is_udp = flags & SLUICE_TX_CHECKSUM == SLUICE_TX_UDP;
             let offset = if is_udp { offload::UDP_CHECKSUM } else { offload::TCP_CHECKSUM };
             let work = Work::Checksum(PartialChecksum { start, offset });
             return Ok(Self { features, work, wire_len: len, is_chained: false });
         }
-        let segments = Segments::for_tcp(frame.bytes(), len, start, mss)?;
-        let wire_len = len.min(segments.head_len() + mss);
-        if segments.count() > SEGMENTS_MAX {
+        let (work, count, full_len) = if flags & SLUICE_TX_UFO == 0 {
+            let segments = Segments::for_tcp(frame.bytes(), len, start, mss)?;
+            (Work::Segmentation(segments), segments.count(), segments.head_len() + mss)
+        } else {
+            let fragments = Fragments::of(frame.bytes(), len, mss)?;
+            (Work::Fragmentation(fragments), fragments.count(), fragments.full_len())
+        };
+        let wire_len = len.min(full_len);
+        if count > SEGMENTS_MAX {
             return Err(Malformed.into());
         }
         if wire_len > frame.bytes().len() {
@@ -102,13 +123,9 @@ impl Offload {
         }
         // A frame with CWR set is always segmented in software, because `librte_vhost` cannot signal to a VM that CWR
         // applies only to the first segment.
-        let features = features.filter(|_| !offload::has_cwr(frame.bytes(), start));
-        Ok(Self {
-            features,
-            work: Work::Segmentation(segments),
-            wire_len,
-            is_chained: frame.segments() > 1,
-        })
+        let features = features
+            .filter(|_| flags & SLUICE_TX_UFO == 0 && !offload::has_cwr(frame.bytes(), start));
+        Ok(Self { features, work, wire_len, is_chained: frame.segments() > 1 })
     }
 
     /// Length in bytes of the longest resulting wire frame. The first buffer holds at least this many.
@@ -140,39 +157,59 @@ impl Offload {
                 Ok(())
             }
             Work::Segmentation(segments) => {
-                self.emit_segments(&frame, segments, pool, emit).map_err(|error| (frame, error))
+                let (head_len, count) = (segments.head_len(), segments.count());
+                let cut = Cut { head_len, gap: 0, full_len: self.wire_len, count };
+                let finish = |bytes: &mut [u8], number| segments.finish(bytes, number);
+                cut.emit(&frame, pool, finish, emit).map_err(|error| (frame, error))
+            }
+            Work::Fragmentation(fragments) => {
+                let (head_len, count) = (fragments.head_len(), fragments.count());
+                let cut =
+                    Cut { head_len, gap: fragments.gap(), full_len: fragments.full_len(), count };
+                #[expect(clippy::cast_possible_truncation, reason = "the low bits change fastest")]
+                let id = crate::clock::ticks() as u32;
+                let finish = |bytes: &mut [u8], number| fragments.finish(bytes, number, id);
+                cut.emit(&frame, pool, finish, emit).map_err(|error| (frame, error))
             }
         }
     }
+}
 
-    fn emit_segments(
+impl Cut {
+    /// Copies out the wire frames, lets `finish` fix each one's headers, and passes them to `emit`.
+    fn emit(
         &self,
         frame: &Mbuf,
-        segments: &Segments,
         pool: &Mempool,
+        finish: impl Fn(&mut [u8], usize) -> Result<(), Malformed>,
         mut emit: impl FnMut(Mbuf),
     ) -> Result<(), OffloadError> {
         let mut parts = frame.parts();
-        let first = parts.next().and_then(|first| first.split_at_checked(segments.head_len()));
+        let first = parts.next().and_then(|first| first.split_at_checked(self.head_len));
         let (head, mut part) = first.ok_or(Malformed)?;
+        let gap = u16::try_from(self.gap).map_err(|_| Malformed)?;
         let mut buffers = ArrayVec::<Mbuf, BURST>::new();
-        for number in 0..segments.count() {
-            if buffers.is_empty() && !pool.allocate_bulk(&mut buffers, segments.count() - number) {
+        for number in 0..self.count {
+            if buffers.is_empty() && !pool.allocate_bulk(&mut buffers, self.count - number) {
                 return Err(OffloadError::NoBuffer);
             }
             let mut segment = buffers.pop().ok_or(OffloadError::NoBuffer)?;
-            let mut piece = head;
-            while !piece.is_empty() {
-                if !segment.append(piece) {
-                    return Err(OffloadError::TooLong);
-                }
+            let mut fits = segment.append(head) && (gap == 0 || segment.append_zeros(gap));
+            while fits {
                 if part.is_empty() {
                     part = parts.next().unwrap_or_default();
                 }
-                let missing = self.wire_len.saturating_sub(segment.bytes().len());
-                (piece, part) = part.split_at(missing.min(part.len()));
+                let missing = self.full_len.saturating_sub(segment.bytes().len());
+                let (piece, rest) = part.split_at(missing.min(part.len()));
+                if piece.is_empty() {
+                    break;
+                }
+                (fits, part) = (segment.append(piece), rest);
             }
-            segments.finish(segment.bytes_mut(), number)?;
+            if !fits {
+                return Err(OffloadError::TooLong);
+            }
+            finish(segment.bytes_mut(), number)?;
             emit(segment);
         }
         Ok(())

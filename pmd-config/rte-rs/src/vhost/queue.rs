@@ -77,10 +77,6 @@ pub(crate) struct Receiver {
 }
 
 impl Receiver {
-    pub(crate) const fn has_offloads(&self) -> bool {
-        self.share.has_offloads
-    }
-
     /// Fills `slots` from the front with buffers that the caller then owns, and returns their number.
     #[inline(never)]
     pub(crate) fn receive(&mut self, slots: &mut [MaybeUninit<*mut rte_mbuf>]) -> usize {

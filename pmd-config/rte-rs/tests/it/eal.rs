@@ -91,7 +91,6 @@ fn dpdk_threads_run_on_the_control_cpus() {
         role: Role::Client,
         access: SocketAccess::default(),
         tso: false,
-        legacy_offloads: true,
     };
     let pool = PoolOptions {
         name: "p".to_owned(),

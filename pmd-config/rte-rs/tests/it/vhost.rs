@@ -41,7 +41,6 @@ impl Host {
             role,
             access: SocketAccess::default(),
             tso: false,
-            legacy_offloads: true,
         }
     }
 
@@ -90,23 +89,17 @@ fn counter(port: &Port, name: &str) -> Option<u64> {
 }
 
 #[test]
-fn ufo_and_legacy_gso_are_offered_only_with_legacy_offloads() {
+fn ufo_and_legacy_gso_stay_on_offer_for_vms_that_have_negotiated_them() {
     const GSO_AND_UFO: u64 = (1 << 6) | (1 << 14);
     let host = Host::new(1500);
-    let offered = |number, legacy_offloads| {
-        let spec = VhostSpec { legacy_offloads, ..host.spec(number, Role::Server) };
-        let _port = host.open(spec).unwrap();
-        let mut vm = UnixStream::connect(host.socket(number)).unwrap();
-        // The header of `VHOST_USER_GET_FEATURES`: request, protocol version and length.
-        vm.write_all(&[1_u32, 1, 0].map(u32::to_ne_bytes).concat()).unwrap();
-        let mut reply = [0_u8; 20];
-        vm.read_exact(&mut reply).unwrap();
-        u64::from_ne_bytes(*reply.last_chunk().unwrap())
-    };
+    let _port = host.server();
+    let mut vm = UnixStream::connect(host.socket(0)).unwrap();
+    // The header of `VHOST_USER_GET_FEATURES`: request, protocol version and length.
+    vm.write_all(&[1_u32, 1, 0].map(u32::to_ne_bytes).concat()).unwrap();
+    let mut reply = [0_u8; 20];
+    vm.read_exact(&mut reply).unwrap();
 
-    let (with, without) = (offered(0, true), offered(1, false));
-
-    assert_eq!((with & GSO_AND_UFO, without), (GSO_AND_UFO, with & !GSO_AND_UFO));
+    assert_eq!(u64::from_ne_bytes(*reply.last_chunk().unwrap()) & GSO_AND_UFO, GSO_AND_UFO);
 }
 
 #[test]

@@ -172,6 +172,18 @@ fn fast_nics_start_on_the_hugepages_of_an_earlier_release() {
 }
 
 #[test]
+fn host_with_only_vms_keeps_one_worker_and_is_told_how_to_get_more() {
+    let (fake, _) = two_sockets(&[]);
+    for (keys, workers, has_hint) in [("", 1, true), ("workers = 4\n", 4, false)] {
+        let text = format!("{keys}{}", vms(100, false));
+        let report = check(&node(&text), &fake.probe());
+        let hint = report.findings().iter().any(|one| one.text.contains("set workers = 2"));
+        assert_eq!((planned(&fake, &text).workers.len(), hint), (workers, has_hint));
+        assert_eq!(advice(&fake, &text), [""; 0]);
+    }
+}
+
+#[test]
 fn pool_covers_all_hand_over_rings_and_grows_with_workers_only() {
     let fake = FakeHost::bare();
     for workers in [2_usize, 4, 16, 64] {
