@@ -94,6 +94,13 @@ pub trait Io {
     #[inline]
     fn stage_done(&mut self, _: Stage) {}
 
+    /// Prefetches the frame at `index` of the queue's next burst. Called for each frame from a loop with enough work to
+    /// overlap the transfer from another core's cache.
+    #[inline]
+    fn prefetch_next_burst(&self, index: usize) {
+        let _ = index;
+    }
+
     /// Returns the current time in ticks; `before` is the time last passed to the worker. Called before each
     /// transmission that needs a lease, because the previous device may have been slow, and a process can be
     /// descheduled in a driver call.

@@ -9,7 +9,7 @@ use bridge_model::catalog::reason::DropReason;
 use bridge_model::types::InterfaceId;
 use fwd::counters::TxMeta;
 use fwd::{BURST, FrameBurst, Io, Worker};
-use rte_rs::{AcceptedOffloads, Mempool, Offload, TxQueue, free_bulk};
+use rte_rs::{AcceptedOffloads, Lookahead, Mempool, Offload, TxQueue, free_bulk};
 use wire::inner::flow_hash;
 
 /// Number of frames taken from one hand-over ring per iteration, so that a backlog does not starve RX queues.
@@ -33,6 +33,8 @@ pub(crate) struct DpdkIo {
     refills: u32,
     /// Whether `spares` was refilled in this iteration. A second refill shows a flood.
     has_refilled: bool,
+    /// The next burst of the queue whose frames are being processed.
+    pub(crate) lookahead: Lookahead,
     /// Frames that were handed over by others and could not be sent. Each is counted as dropped.
     pub(crate) hand_over_lost: u64,
 }
@@ -96,6 +98,7 @@ impl DpdkIo {
             pool,
             spares: ArrayVec::new(),
             refills: 0,
+            lookahead: Lookahead::EMPTY,
             has_refilled: false,
             hand_over_lost: 0,
         }
@@ -234,6 +237,11 @@ impl DpdkIo {
 
 impl Io for DpdkIo {
     type Frame = MbufFrame;
+
+    #[inline]
+    fn prefetch_next_burst(&self, index: usize) {
+        self.lookahead.prefetch(index);
+    }
 
     #[inline]
     fn now(&self, _: u64) -> u64 {

@@ -164,6 +164,9 @@ impl Loop {
             }
             let is_held = self.worker.holds_frames(*interface);
             let has_frames = hold.poll(is_held, || queue.receive(&mut burst) > 0);
+            if has_frames {
+                queue.look_ahead(&mut self.io.lookahead);
+            }
             if has_frames && queue.is_vhost() {
                 *pause =
                     offload::forward(&mut self.worker, &mut self.io, *interface, &mut burst, now);

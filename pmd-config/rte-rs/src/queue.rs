@@ -198,6 +198,15 @@ impl RxQueue {
         unsafe { extend_from_raw(burst, raw) };
         count
     }
+
+    /// Sets `lookahead` to the frames that the next [`receive`](Self::receive) is known to return. Only memif knows any.
+    #[inline]
+    pub fn look_ahead(&mut self, lookahead: &mut memif::Lookahead) {
+        lookahead.clear();
+        if let Receive::Memif(queue) = &mut self.0 {
+            queue.look_ahead(lookahead);
+        }
+    }
 }
 
 impl TxQueue {

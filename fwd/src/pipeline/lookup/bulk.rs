@@ -72,7 +72,7 @@ pub(in crate::pipeline) fn lookup_burst<'i, K: Kernel, I: Io>(
         prefetch(&homes, index);
     }
     io.stage_done(Stage::Hash);
-    probe_burst(kernel, scratch, &homes, count, I::PREFETCH_AHEAD);
+    probe_burst(kernel, io, scratch, &homes, count);
     let class = class?;
     let number = u16::try_from(scratch.found[0]).ok().filter(|number| *number != 0)?;
     if !all_equal(&scratch.found, count, |number| number) {
@@ -136,23 +136,25 @@ fn prefetch(homes: &Homes<'_>, index: usize) {
 }
 
 /// Stores the destination bridge port number of `count` frames. The number is 0 unless the source entry needs no update
-/// and the destination entry is in its home bucket. Buckets are prefetched `ahead` frames early. No branch depends on a
-/// bucket, and frames that are already dropped are probed too.
+/// and the destination entry is in its home bucket. Buckets are prefetched [`Io::PREFETCH_AHEAD`] frames early. No
+/// branch depends on a bucket, and frames that are already dropped are probed too.
 #[inline(always)]
-fn probe_burst<K: Kernel>(
+fn probe_burst<K: Kernel, I: Io>(
     kernel: K,
+    io: &I,
     scratch: &mut Scratch,
     homes: &Homes<'_>,
     count: usize,
-    ahead: usize,
 ) {
-    let count = count.min(BURST);
+    let (count, ahead) = (count.min(BURST), I::PREFETCH_AHEAD);
     let early = if ahead == 0 { 0 } else { count.saturating_sub(ahead) };
     for (index, later) in (0..early).zip(ahead..BURST) {
         prefetch(homes, later);
+        io.prefetch_next_burst(index);
         probe_one(kernel, scratch, homes, index);
     }
     for index in early..count {
+        io.prefetch_next_burst(index);
         probe_one(kernel, scratch, homes, index);
     }
     for_lanes(count, |index| {

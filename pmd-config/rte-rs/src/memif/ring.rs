@@ -41,6 +41,23 @@ pub(super) struct Slot {
 impl Slot {
     #[inline]
     #[expect(clippy::cast_possible_truncation, reason = "fields of the word")]
+    pub(super) fn get(&self) -> Descriptor {
+        let (word, offset) = (self.word.load(Relaxed), self.offset());
+        Descriptor {
+            flags: word as u16,
+            region: (word >> 16) as u16,
+            len: (word >> 32) as u32,
+            offset,
+        }
+    }
+
+    #[inline]
+    pub(super) fn offset(&self) -> u32 {
+        self.offset.load(Relaxed)
+    }
+
+    #[inline]
+    #[expect(clippy::cast_possible_truncation, reason = "fields of the word")]
     pub(super) fn flags_and_len(&self) -> (u16, u32) {
         let word = self.word.load(Relaxed);
         (word as u16, (word >> 32) as u32)
@@ -158,16 +175,8 @@ impl Ring {
 
     /// Reads a slot.
     #[inline]
-    #[expect(clippy::cast_possible_truncation, reason = "fields of the word")]
     pub fn get(&self, position: u16) -> Descriptor {
-        let slot = self.slot(position);
-        let (word, offset) = (slot.word.load(Relaxed), slot.offset.load(Relaxed));
-        Descriptor {
-            flags: word as u16,
-            region: (word >> 16) as u16,
-            len: (word >> 32) as u32,
-            offset,
-        }
+        self.slot(position).get()
     }
 
     /// Writes a slot.

@@ -3,7 +3,7 @@
 use crate::support::{Port, TIMEOUT, World, frame, frames, service_tagged};
 use arrayvec::ArrayVec;
 use rte_rs::{
-    BURST, Device, DeviceConfig, DeviceSpec, LinkState, Mbuf, Mempool, PoolOptions, Role,
+    BURST, Device, DeviceConfig, DeviceSpec, LinkState, Lookahead, Mbuf, Mempool, PoolOptions, Role,
 };
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
@@ -21,6 +21,54 @@ fn frames_up_to_jumbo_cross_a_memif_link_unchanged() {
     world.cross(&mut server, &mut client, &frames(9600));
     world.cross(&mut client, &mut server, &frames(9600));
     world.cross(&mut client, &mut server, &service_tagged(9600));
+}
+
+/// Queues several bursts with every short length, and one frame that needs two slots, then receives them.
+fn cross_backlog(world: &World, from: &mut Port, to: &mut Port, round: u8) {
+    let content = |len: usize| (0..=250).cycle().skip(round.into()).take(len).collect::<Vec<u8>>();
+    let sent: Vec<_> = (14..100).chain([2000]).chain(100..200).map(content).collect();
+    let deadline = Instant::now() + TIMEOUT;
+    for chunk in sent.chunks(BURST) {
+        let mut burst: ArrayVec<Mbuf, BURST> =
+            chunk.iter().map(|frame| world.pool.frame(frame).unwrap()).collect();
+        while !burst.is_empty() {
+            assert!(Instant::now() < deadline, "the ring stays full");
+            from.tx.transmit(&mut burst);
+        }
+    }
+    let (mut received, mut lookahead) = (Vec::new(), Lookahead::EMPTY);
+    while received.len() < sent.len() {
+        assert!(Instant::now() < deadline, "{} frames arrived", received.len());
+        let mut burst: ArrayVec<Mbuf, BURST> = ArrayVec::new();
+        to.rx.receive(&mut burst);
+        to.rx.look_ahead(&mut lookahead);
+        (0..=BURST).for_each(|index| lookahead.prefetch(index));
+        received.extend(burst.iter().map(|frame| frame.bytes().to_vec()));
+    }
+    assert_eq!(received, sent);
+}
+
+#[test]
+fn backlog_crosses_the_end_of_a_memif_ring_in_order() {
+    let world = World::new(1500);
+    for is_zero_copy in [false, true] {
+        let folder = tempfile::tempdir().unwrap();
+        let socket = folder.path().join("memif.sock");
+        let spec = |name, role| DeviceSpec::memif(name, &socket, 0, role, 1500);
+        let mut server = world.start(&spec("s", Role::Server).unwrap());
+        let client = if is_zero_copy {
+            DeviceSpec::memif_zero_copy("c", &socket, 0)
+        } else {
+            spec("c", Role::Client)
+        };
+        let mut client = world.start(&client.unwrap());
+        server.wait_for(LinkState::Up);
+        client.wait_for(LinkState::Up);
+        for round in 0..24 {
+            cross_backlog(&world, &mut server, &mut client, round);
+            cross_backlog(&world, &mut client, &mut server, round);
+        }
+    }
 }
 
 #[test]

@@ -13,6 +13,10 @@ use std::os::fd::BorrowedFd;
 /// A possibly uninitialized buffer pointer in a burst.
 pub(super) type MbufSlot = MaybeUninit<*mut rte_mbuf>;
 
+pub(super) const CACHE_LINE: usize = 64;
+/// Distance from an empty buffer's metadata to its frame data. Pools have no private area after the `rte_mbuf`.
+pub(super) const FRAME_OFFSET: usize = size_of::<rte_mbuf>() + HEADROOM as usize;
+
 /// `RTE_MBUF_F_EXTERNAL` and `RTE_MBUF_F_INDIRECT`: the frame data is in another buffer.
 const ATTACHED: u64 = 3 << 61;
 
@@ -71,10 +75,10 @@ pub(super) fn is_plain(buffer: &rte_mbuf, pool: &Mempool) -> bool {
     buffer.pool == pool.as_raw() && buffer.nb_segs == 1 && buffer.ol_flags & ATTACHED == 0
 }
 
-/// Returns the address of the frame data in an empty buffer. Pools have no private area after the `rte_mbuf`.
+/// Returns the address of the frame data in an empty buffer.
 #[inline]
 pub(super) const fn frame_of(buffer: *mut rte_mbuf) -> *mut u8 {
-    buffer.wrapping_add(1).cast::<u8>().wrapping_add(HEADROOM as usize)
+    buffer.cast::<u8>().wrapping_add(FRAME_OFFSET)
 }
 
 /// Initializes the buffer's metadata for a frame of `len` bytes at [`frame_of`].
@@ -99,7 +103,7 @@ pub(super) unsafe fn set_frame(buffer: *mut rte_mbuf, len: u32) {
 /// Returns an address in the frame's second cache line, or in its first if the frame fits in one line.
 #[inline]
 pub(super) fn second_line(frame: *const u8, len: u32) -> *const u8 {
-    frame.wrapping_add(len.wrapping_sub(1).min(64) as usize)
+    frame.wrapping_add((len.wrapping_sub(1) as usize).min(CACHE_LINE))
 }
 
 /// Prefetches a cache line for reading.

@@ -2,15 +2,20 @@
 
 use super::buffers::{self, MbufSlot, frame_of, prefetch, prefetch_to_write, second_line};
 use super::cursor::{Cursor, QueueStats, at_most};
+use super::lookahead::{FrameLength, Lookahead};
 use crate::SharedMemory;
 use crate::devargs::Role;
 use crate::mbuf::Mbuf;
 use crate::memif::{Descriptor, Ring};
 use crate::mempool::Mempool;
+use crate::queue::BURST;
 use dpdk_sys::rte_mbuf;
 use std::ptr::NonNull;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+
+/// Prefetch distance within a burst, in frames: about as many cache lines as a core can wait for at a time.
+const AHEAD: usize = 10;
 
 #[derive(Debug)]
 pub(super) struct Copying {
@@ -19,6 +24,8 @@ pub(super) struct Copying {
     /// For a client, the buffer of slot 0; the buffers of the other slots follow it. `None` for a server.
     first: Option<Descriptor>,
     pool: Mempool,
+    /// The length of the frames received last.
+    length: FrameLength,
 }
 
 impl Copying {
@@ -29,7 +36,7 @@ impl Copying {
         pool: Mempool,
     ) -> Self {
         let first = (role == Role::Client).then(|| ring.get(0));
-        Self { cursor: Cursor::new(ring, role), regions, first, pool }
+        Self { cursor: Cursor::new(ring, role), regions, first, pool, length: FrameLength::OneLine }
     }
 
     /// Number of slots that this side owns at the start: all for a client, none for a server.
@@ -43,8 +50,7 @@ impl Copying {
     fn empty(&self, position: u16) -> Descriptor {
         let ring = &self.cursor.ring;
         let Some(first) = self.first else { return ring.get(position) };
-        let distance = first.len.wrapping_mul((position & (ring.slots() - 1)).into());
-        Descriptor { offset: first.offset.wrapping_add(distance), ..first }
+        own_buffer(first, (position & (ring.slots() - 1)).into())
     }
 
     /// Returns the address of a descriptor's buffer, if the buffer is entirely inside its region.
@@ -57,50 +63,106 @@ impl Copying {
     #[inline]
     pub(super) fn refill(&mut self) {
         let end = self.cursor.next.get().wrapping_add(self.lead());
-        let mut position = self.cursor.ours.get();
-        while self.first.is_some() && position != end {
-            self.cursor.ring.set(position, self.empty(position));
-            position = position.wrapping_add(1);
+        if let Some(first) = self.first {
+            let mut position = self.cursor.ours.get();
+            while position != end {
+                let run = self.cursor.slot_range(position, end.wrapping_sub(position));
+                position = position.wrapping_add(at_most(u16::MAX, run.len()));
+                for (slot, index) in self.cursor.ring.all()[run.clone()].iter().zip(run) {
+                    slot.set(own_buffer(first, index));
+                }
+            }
         }
         self.cursor.publish(end);
     }
 
     #[inline(never)]
     pub(super) fn receive(&mut self, bufs: &mut [MbufSlot], stats: &QueueStats) -> usize {
-        let wanted = at_most(self.cursor.usable(0, bufs.len(), stats), bufs.len());
+        // The next burst is for `look_ahead`, which needs its descriptors prefetched a burst earlier.
+        let wanted = at_most(self.cursor.usable(0, 3 * bufs.len(), stats), bufs.len());
         let bufs = &mut bufs[..wanted.into()];
         if wanted == 0 || buffers::alloc(&self.pool, bufs).is_none() {
             return 0;
         }
-        for ahead in 0..wanted {
-            let slot = self.cursor.ring.get(self.cursor.next.get().wrapping_add(ahead));
-            if let Some(data) = self.bytes(slot) {
-                prefetch(data);
-                prefetch(second_line(data, slot.len));
-            }
-        }
         let (mut count, mut total_len) = (0, 0);
-        while self.cursor.known(0) > 0
-            && let Some(buf) = bufs.get(count)
-        {
+        while self.cursor.known(0) > 0 && count < bufs.len() {
+            // SAFETY: `alloc` initialized every element of `bufs`, and those from `count` on are unused.
+            let (frames, len) = unsafe { self.read_plain(&bufs[count..]) };
+            (count, total_len) = (count + frames, total_len + len);
+            if frames > 0 {
+                continue;
+            }
             // SAFETY: `alloc` initialized every element of `bufs`.
-            let buffer = unsafe { buf.assume_init() };
+            let buffer = unsafe { bufs[count].assume_init() };
             // SAFETY: the buffer was just allocated, so its whole data room is writable.
-            let Some(len) = (unsafe { self.read(frame_of(buffer)) }) else {
+            let Some(len) = (unsafe { self.read_chained(frame_of(buffer)) }) else {
                 stats.count_error();
                 continue;
             };
-            // SAFETY: the buffer was allocated above, and `read` returns at most the data room.
+            // SAFETY: the buffer was allocated above, and `read_chained` returns at most the data room.
             unsafe { buffers::set_frame(buffer, len) };
-            count += 1;
-            total_len += len;
+            (count, total_len) = (count + 1, total_len + len);
         }
         // SAFETY: the remaining buffers were allocated above, and their metadata is unchanged.
         unsafe { buffers::free(&self.pool, &bufs[count..]) };
         self.refill();
-        self.cursor.prefetch(self.cursor.known(0).min(wanted));
+        self.cursor.prefetch(self.cursor.known(0).min(2 * wanted));
+        self.length = FrameLength::of(count, total_len);
         stats.count(count, total_len);
         count
+    }
+
+    #[inline]
+    pub(super) fn look_ahead(&self, lookahead: &mut Lookahead) {
+        let slots = &self.cursor.ring.all()[self.cursor.next_slots(0, BURST)];
+        let region =
+            slots.first().and_then(|slot| self.regions.get(usize::from(slot.get().region)));
+        if let Some(region) = region {
+            lookahead.set(slots.iter().map(|slot| hint(region, slot.offset())), self.length, false);
+        }
+    }
+
+    /// Copies the leading frames that have one valid descriptor each and share a region, up to the ring's wrap-around.
+    /// Returns their number and total length.
+    ///
+    /// # Safety
+    /// Every element of `bufs` is a buffer that the caller has allocated from the pool, and does not use yet.
+    #[inline]
+    unsafe fn read_plain(&mut self, bufs: &[MbufSlot]) -> (usize, u32) {
+        let slots = &self.cursor.ring.all()[self.cursor.next_slots(0, bufs.len())];
+        let Some(number) = slots.first().map(|slot| slot.get().region) else { return (0, 0) };
+        let Some(region) = self.regions.get(usize::from(number)) else { return (0, 0) };
+        let region: &SharedMemory = region;
+        let room = u32::from(self.pool.data_room());
+        let prefetch_frame = |index: usize| {
+            if let Some(slot) = slots.get(index) {
+                let part = slot.get();
+                let data = hint(region, part.offset);
+                prefetch(data);
+                prefetch(second_line(data, part.len));
+            }
+        };
+        (0..AHEAD).for_each(prefetch_frame);
+        let (mut count, mut total_len) = (0, 0);
+        for (slot, buf) in slots.iter().zip(bufs) {
+            prefetch_frame(count + AHEAD);
+            // The peer can change the slot at any time, so only this copy is checked and used.
+            let part = slot.get();
+            if part.flags & Descriptor::NEXT != 0 || part.region != number || part.len > room {
+                break;
+            }
+            let Some(from) = region.at(part.offset, part.len) else { break };
+            // SAFETY: the caller has initialized every element of `bufs`.
+            let buffer = unsafe { buf.assume_init() };
+            // SAFETY: the source was just checked to be inside its region, and to fit the unused buffer's data room.
+            unsafe { copy(from.as_ptr(), frame_of(buffer), part.len as usize) };
+            // SAFETY: the caller has allocated the buffer, and the length is at most the data room.
+            unsafe { buffers::set_frame(buffer, part.len) };
+            count += 1;
+            total_len += part.len;
+        }
+        self.cursor.next.advance(at_most(u16::MAX, count));
+        (count, total_len)
     }
 
     /// Copies the next frame to `to` and returns its length. Skips the frame and returns `None` if it is too long,
@@ -108,8 +170,8 @@ impl Copying {
     ///
     /// # Safety
     /// `to` must be valid for writes of the pool's data room.
-    #[inline]
-    unsafe fn read(&mut self, to: *mut u8) -> Option<u32> {
+    #[inline(never)]
+    unsafe fn read_chained(&mut self, to: *mut u8) -> Option<u32> {
         let (room, mut len, mut is_whole) = (u32::from(self.pool.data_room()), 0, true);
         loop {
             let part = self.cursor.ring.get(self.cursor.next.get());
@@ -146,22 +208,19 @@ impl Copying {
         let lead = self.lead();
         let wanted = at_most(self.cursor.usable(lead, frames.len(), stats), frames.len());
         self.cursor.prefetch(wanted);
-        for (ahead, frame) in (0..wanted).zip(frames) {
-            if let Some(data) = self.bytes(self.empty(self.cursor.next.get().wrapping_add(ahead))) {
-                prefetch_to_write(data);
-                prefetch_to_write(second_line(data, frame.frame_len()));
-            }
-        }
+        let frames = &frames[..usize::from(wanted)];
         let (mut count, mut total_len, mut are_plain) = (0_u16, 0, true);
-        for frame in &frames[..wanted.into()] {
-            let is_plain = buffers::is_plain(frame.head(), &self.pool);
-            let has_slot = self.cursor.known(lead) > 0;
-            if !(is_plain && has_slot && self.write(frame) || self.write_chained(frame, stats)) {
+        while let Some(frame) = frames.get(usize::from(count)) {
+            let (written, len) = self.write_plain(&frames[usize::from(count)..]);
+            (count, total_len) = (count + written, total_len + len);
+            if written > 0 {
+                continue;
+            }
+            if !self.write_chained(frame, stats) {
                 break;
             }
-            are_plain &= is_plain;
-            count += 1;
-            total_len += frame.frame_len();
+            are_plain &= buffers::is_plain(frame.head(), &self.pool);
+            (count, total_len) = (count + 1, total_len + frame.frame_len());
         }
         self.cursor.send();
         if are_plain {
@@ -178,16 +237,47 @@ impl Copying {
         count.into()
     }
 
-    /// Copies a single-segment frame into the next slot, if it fits.
+    /// Copies the leading plain frames into a slot each, while they fit and the slots share a region, up to the ring's
+    /// wrap-around. Returns their number and total length.
     #[inline]
-    fn write(&mut self, frame: &Mbuf) -> bool {
-        let (slot, len) = (self.empty(self.cursor.next.get()), u32::from(frame.head().data_len));
-        let Some(to) = self.bytes(slot).filter(|_| len <= slot.len) else { return false };
-        // SAFETY: the slot's buffer is inside its region and holds at least `len` bytes.
-        unsafe { copy(frame.bytes().as_ptr(), to, len as usize) };
-        self.cursor.ring.set(self.cursor.next.get(), Descriptor { flags: 0, len, ..slot });
-        self.cursor.next.advance(1);
-        true
+    fn write_plain(&mut self, frames: &[Mbuf]) -> (u16, u32) {
+        let run = self.cursor.next_slots(self.lead(), frames.len());
+        let (start, frames) = (run.start, &frames[..run.len()]);
+        let (slots, first, pool) = (&self.cursor.ring.all()[run], self.first, self.pool.clone());
+        let number = self.empty(self.cursor.next.get()).region;
+        let Some(region) = self.regions.get(usize::from(number)) else { return (0, 0) };
+        let region: &SharedMemory = region;
+        let empty = |index: usize| match first {
+            Some(first) => own_buffer(first, start + index),
+            None => slots[index].get(),
+        };
+        let prefetch_buffer = |index: usize| {
+            if let Some(frame) = frames.get(index) {
+                let data = hint(region, empty(index).offset);
+                prefetch_to_write(data);
+                prefetch_to_write(second_line(data, frame.frame_len()));
+            }
+        };
+        (0..AHEAD).for_each(prefetch_buffer);
+        let (mut count, mut total_len) = (0, 0);
+        for (index, (slot, frame)) in slots.iter().zip(frames).enumerate() {
+            prefetch_buffer(index + AHEAD);
+            let (buffer, len) = (empty(index), u32::from(frame.head().data_len));
+            if !buffers::is_plain(frame.head(), &pool)
+                || buffer.region != number
+                || len > buffer.len
+            {
+                break;
+            }
+            let Some(to) = region.at(buffer.offset, buffer.len) else { break };
+            // SAFETY: the slot's buffer is inside its region and holds at least `len` bytes, which the frame has.
+            unsafe { copy(frame.bytes().as_ptr(), to.as_ptr(), len as usize) };
+            slot.set(Descriptor { flags: 0, len, ..buffer });
+            count += 1;
+            total_len += len;
+        }
+        self.cursor.next.advance(count);
+        (count, total_len)
     }
 
     /// Copies a frame across as many slots as it needs. Returns `false` if there are too few.
@@ -224,20 +314,37 @@ impl Copying {
     }
 }
 
-/// Copies `len` bytes, without a call to `memcpy` for frames of 32 to 64 bytes.
+/// Returns a client's empty buffer for the slot at `index`, given that of slot 0.
+#[inline]
+#[expect(clippy::cast_possible_truncation, reason = "a ring has at most 2^14 slots")]
+const fn own_buffer(first: Descriptor, index: usize) -> Descriptor {
+    Descriptor { offset: first.offset.wrapping_add(first.len.wrapping_mul(index as u32)), ..first }
+}
+
+/// Returns the address to prefetch for an unchecked offset. The peer cannot steer it past the end of its region.
+#[inline]
+fn hint(region: &SharedMemory, offset: u32) -> *const u8 {
+    region.base().as_ptr().wrapping_add((offset as usize).min(region.size()))
+}
+
+/// Copies `len` bytes, without a call to `memcpy` for frames of 32 to 128 bytes.
 ///
 /// # Safety
 /// As for [`std::ptr::copy_nonoverlapping`].
 #[inline]
 unsafe fn copy(from: *const u8, to: *mut u8, len: usize) {
-    const HALF: usize = 32;
     // SAFETY: every piece lies within the first `len` bytes.
     let piece =
         |at, len| unsafe { from.wrapping_add(at).copy_to_nonoverlapping(to.wrapping_add(at), len) };
-    if (HALF..=2 * HALF).contains(&len) {
-        piece(0, HALF);
-        piece(len - HALF, HALF);
-    } else {
-        piece(0, len);
+    match len {
+        32..=64 => {
+            piece(0, 32);
+            piece(len - 32, 32);
+        }
+        65..=128 => {
+            piece(0, 64);
+            piece(len - 64, 64);
+        }
+        _ => piece(0, len),
     }
 }

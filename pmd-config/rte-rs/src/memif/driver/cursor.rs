@@ -7,6 +7,7 @@ use super::buffers::prefetch_to_write;
 use crate::devargs::Role;
 use crate::memif::Ring;
 use crate::ring_index::{MemifHeader, RingIndex as _};
+use std::ops::Range;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
@@ -128,6 +129,19 @@ impl<R: MemifHeader> Cursor<R> {
 }
 
 impl Cursor {
+    /// Returns the slot indexes of `count` positions, cut off at the end of the ring.
+    #[inline]
+    pub(super) fn slot_range(&self, position: u16, count: u16) -> Range<usize> {
+        let start = usize::from(position & (self.ring.slots() - 1));
+        start..(start + usize::from(count)).min(self.ring.slots().into())
+    }
+
+    /// Returns the slot indexes of the next usable positions, at most `limit`, cut off at the end of the ring.
+    #[inline]
+    pub(super) fn next_slots(&self, lead: u16, limit: usize) -> Range<usize> {
+        self.slot_range(self.next.get(), at_most(self.known(lead), limit))
+    }
+
     /// Prefetches the next `count` descriptors, which this side owns.
     #[inline]
     pub(super) fn prefetch(&self, count: u16) {

@@ -7,6 +7,7 @@ mod buffers;
 mod copying;
 mod cursor;
 mod handoff;
+mod lookahead;
 mod port;
 mod sockets;
 mod zero_copy;
@@ -22,6 +23,7 @@ use crate::remedy::Diagnosis;
 use crate::stats::{ExtendedStatistic, Statistics};
 use buffers::{MbufSlot, PoolFile};
 use dpdk_sys::rte_mbuf;
+pub use lookahead::Lookahead;
 use port::{Port, RingEnd, SharedQueue};
 use std::hash::{BuildHasher, RandomState};
 use std::path::PathBuf;
@@ -223,6 +225,20 @@ impl Queue {
         };
         // SAFETY: only this queue calls `access` on its handoff, and it is borrowed mutably.
         unsafe { handoff.access(burst) }
+    }
+
+    /// Sets `lookahead`, which must be empty, to the frames that are known to wait.
+    #[inline]
+    pub(crate) fn look_ahead(&mut self, lookahead: &mut Lookahead) {
+        let look = |end: &mut RingEnd| {
+            match end {
+                RingEnd::Copying(end) => end.look_ahead(lookahead),
+                RingEnd::ZeroCopy(end) => end.look_ahead(lookahead),
+            }
+            0
+        };
+        // SAFETY: only this queue calls `access` on its handoff, and it is borrowed mutably.
+        unsafe { self.shared_queue.handoff.access(look) };
     }
 
     /// Takes buffers from the front of `frames`, and returns their number.

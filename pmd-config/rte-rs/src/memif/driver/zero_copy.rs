@@ -5,12 +5,13 @@
 
 use super::buffers::{self, MbufSlot, PoolFile, frame_of, prefetch_to_write, second_line};
 use super::cursor::{Cursor, Position, QueueStats, at_most};
+use super::lookahead::{FrameLength, Lookahead};
 use crate::devargs::Role;
 use crate::mbuf::Mbuf;
 use crate::memif::{Descriptor, Ring};
 use crate::mempool::Mempool;
+use crate::queue::BURST;
 use dpdk_sys::rte_mbuf;
-use std::ops::Range;
 use std::ptr::NonNull;
 
 /// Index of the region that holds the pool.
@@ -29,6 +30,8 @@ pub(super) struct ZeroCopy {
     oldest: Position,
     pool: Mempool,
     file: PoolFile,
+    /// The length of the frames received last.
+    length: FrameLength,
 }
 
 // SAFETY: `ZeroCopy` owns the buffers that it points to, and buffers are not tied to a thread.
@@ -37,14 +40,14 @@ unsafe impl Send for ZeroCopy {}
 impl ZeroCopy {
     pub(super) fn new(ring: Ring, pool: Mempool, file: PoolFile) -> Self {
         let lent = Box::new_uninit_slice(ring.slots().into());
-        Self { cursor: Cursor::new(ring, Role::Client), lent, oldest: Position::START, pool, file }
-    }
-
-    /// Returns the slot indexes of `count` positions, cut off at the end of the ring.
-    #[inline]
-    fn slot_range(&self, position: u16, count: u16) -> Range<usize> {
-        let start = usize::from(position & (self.cursor.ring.slots() - 1));
-        start..(start + usize::from(count)).min(self.lent.len())
+        Self {
+            cursor: Cursor::new(ring, Role::Client),
+            lent,
+            oldest: Position::START,
+            pool,
+            file,
+            length: FrameLength::OneLine,
+        }
     }
 
     /// Posts empty buffers until the ring is full or the pool is empty.
@@ -53,7 +56,7 @@ impl ZeroCopy {
         let (slots, len) = (self.cursor.ring.slots(), self.pool.data_room().into());
         let (step, file, mut head) = (REFILL.min(slots), self.file, self.cursor.ours.get());
         while slots - head.wrapping_sub(self.oldest.get()) >= step {
-            let run = self.slot_range(head, step);
+            let run = self.cursor.slot_range(head, step);
             let bufs = &mut self.lent[run.clone()];
             if buffers::alloc(&self.pool, bufs).is_none() {
                 break;
@@ -75,28 +78,23 @@ impl ZeroCopy {
         let wanted = at_most(self.cursor.usable(0, 2 * bufs.len(), stats), bufs.len());
         let count = if wanted == 0 { 0 } else { self.take_frames(wanted, bufs, stats) };
         self.refill();
-        self.prefetch_burst(bufs.len());
+        self.cursor.prefetch(at_most(self.cursor.known(0), bufs.len()));
         count
     }
 
-    /// Prefetches the frames of the next burst, so that they arrive from the server's CPU cache while the current burst
-    /// is processed.
     #[inline]
-    fn prefetch_burst(&self, frames: usize) {
-        let count = at_most(self.cursor.known(0), frames);
-        self.cursor.prefetch(count);
-        for lent in &self.lent[self.slot_range(self.cursor.next.get(), count)] {
+    pub(super) fn look_ahead(&self, lookahead: &mut Lookahead) {
+        let frames = self.lent[self.cursor.next_slots(0, BURST)].iter().map(|lent| {
             // SAFETY: the server's position is not past ours, so the slot has a buffer.
-            let frame = frame_of(unsafe { lent.assume_init() });
-            prefetch_to_write(frame);
-            prefetch_to_write(frame.wrapping_sub(1));
-        }
+            frame_of(unsafe { lent.assume_init() }).cast_const()
+        });
+        lookahead.set(frames, self.length, true);
     }
 
     #[inline]
     fn take_frames(&mut self, wanted: u16, bufs: &mut [MbufSlot], stats: &QueueStats) -> usize {
         let (run, room) =
-            (self.slot_range(self.cursor.next.get(), wanted), self.pool.data_room().into());
+            (self.cursor.slot_range(self.cursor.next.get(), wanted), self.pool.data_room().into());
         let (mut count, mut total_len) = (0, 0);
         let slots = self.cursor.ring.all()[run.clone()].iter().zip(&self.lent[run]);
         for ((slot, lent), buf) in slots.zip(bufs) {
@@ -122,6 +120,7 @@ impl ZeroCopy {
         if count == 0 {
             self.skip_frame(stats);
         }
+        self.length = FrameLength::of(count.into(), total_len);
         stats.count(count.into(), total_len);
         count.into()
     }
@@ -143,7 +142,7 @@ impl ZeroCopy {
     fn reclaim(&mut self, end: u16) {
         while self.oldest.get() != end {
             let count = end.wrapping_sub(self.oldest.get()).min(RECLAIM);
-            let bufs = &self.lent[self.slot_range(self.oldest.get(), count)];
+            let bufs = &self.lent[self.cursor.slot_range(self.oldest.get(), count)];
             // SAFETY: the entries from `oldest` to `end` hold owned buffers, and `oldest` moves past them, so each is
             // freed once.
             unsafe { buffers::free(&self.pool, bufs) };
@@ -187,8 +186,7 @@ impl ZeroCopy {
     /// As for [`transmit`](Self::transmit).
     #[inline]
     unsafe fn lend(&mut self, frames: &[*mut rte_mbuf], stats: &QueueStats) -> usize {
-        let run =
-            self.slot_range(self.cursor.next.get(), self.cursor.known(self.cursor.ring.slots()));
+        let run = self.cursor.next_slots(self.cursor.ring.slots(), frames.len());
         let (pool, file, mut count, mut total_len) = (self.pool.clone(), self.file, 0, 0);
         let slots = self.cursor.ring.all()[run.clone()].iter().zip(&mut self.lent[run]);
         for ((slot, lent), &buffer) in slots.zip(frames) {
