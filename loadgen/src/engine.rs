@@ -11,29 +11,30 @@ use serde::Serialize;
 use crate::intervals::{Backlog, Intervals};
 use crate::lacp::LacpFrame;
 use crate::latency::{Curve, Latency, Quantiles};
+use crate::neighbor::NeighborFrame;
 use crate::profile::Stream;
 use crate::sink::Sink;
 use crate::source::Source;
 use crate::steady::Steady;
 use crate::tally::Tally;
-use crate::tunnel::{ArpFrame, Tunnel};
+use crate::tunnel::Tunnel;
 
 /// The packet loop and its ports.
 #[derive(Debug)]
 pub struct Engine {
     ports: Vec<Box<dyn Port>>,
-    /// Unsent ARP and LACP replies, by port.
+    /// Unsent ARP, ND and LACP replies, by port.
     pending: Vec<PendingReplies>,
     answers_lacp: bool,
     ticks_per_second: u64,
     /// Number of runs so far, used to recognize frames of an earlier run.
-    runs: u16,
+    runs: u8,
 }
 
 /// Replies that a port had no room for yet. Streams on the port wait until they are sent.
 #[derive(Clone, Debug, Default)]
 struct PendingReplies {
-    arp: Option<ArpFrame>,
+    neighbor: Option<NeighborFrame>,
     lacp: Option<LacpFrame>,
 }
 
@@ -74,7 +75,7 @@ pub struct Watch<'a> {
 pub struct Outcome {
     /// The time spent sending.
     pub sent_for: Duration,
-    /// Frames received correctly during the sending time.
+    /// Frames received correctly during the sending time, with the replicas of broadcasts.
     pub received_meanwhile: u64,
     /// Receive rate in frames per second while neither the generator nor the device under test was preempted.
     pub steady_rate: f64,
@@ -96,6 +97,15 @@ pub struct Outcome {
 }
 
 impl Outcome {
+    /// The counts of all streams together.
+    pub fn total(&self) -> Tally {
+        let mut total = Tally::default();
+        for (tally, _) in &self.streams {
+            total += *tally;
+        }
+        total
+    }
+
     /// The rate at which frames were received correctly during the sending time.
     #[expect(clippy::cast_precision_loss, reason = "a figure to show")]
     pub fn received_per_second(&self) -> f64 {
@@ -123,8 +133,8 @@ const RECEIVE_BATCHES: usize = 4;
 /// Minimum duration of a loop iteration while the device is full and latency is not measured. Each poll of a ring takes
 /// a cache line from the device, and slows it.
 const MIN_ITERATION: Duration = Duration::from_micros(2);
-/// Interval between ARP requests for a tunnel's remote end.
-const ARP_INTERVAL: Duration = Duration::from_millis(10);
+/// Interval between solicitations for a tunnel's remote end.
+const SOLICIT_INTERVAL: Duration = Duration::from_millis(10);
 /// Maximum time to keep receiving after a run: with a network loop, frames never stop.
 const SETTLE_MAX: Duration = Duration::from_secs(5);
 
@@ -155,7 +165,7 @@ impl Engine {
         self.runs = self.runs.wrapping_add(1);
         let (Length::For(duration) | Length::Roughly(duration) | Length::Once(duration)) = length;
         let end = self.to_ticks(duration);
-        let source = |(index, stream): (u16, &Stream)| {
+        let source = |(index, stream): (u8, &Stream)| {
             let frames = match length {
                 Length::For(_) | Length::Roughly(_) => u64::MAX,
                 Length::Once(_) => u64::from(stream.flows().count()),
@@ -187,14 +197,14 @@ impl Engine {
                 }
             }
             self.receive(&mut sink, start);
-            steady.sample(now, || sink.received());
-            intervals.sample(now, || sink.received());
+            steady.sample(now, || sink.delivered());
+            intervals.sample(now, || sink.delivered());
             if now >= next_report {
                 next_report += self.ticks_per_second;
                 self.report(&mut watch, &sink, &sources, now);
             }
         };
-        let received_meanwhile = sink.received();
+        let received_meanwhile = sink.delivered();
         let sent = sources.iter().map(|(_, source)| source.tally(end).sent).sum();
         self.settle(&mut sink, start, if matches!(length, Length::For(_)) { sent } else { 0 });
         let quantiles = sink.latencies().map(Latency::quantiles);
@@ -221,8 +231,10 @@ impl Engine {
         offers.first = if offers.first + 1 < sources.len() { offers.first + 1 } else { 0 };
         let (later, sooner) = sources.split_at_mut(offers.first);
         for (from, source) in sooner.iter_mut().chain(later) {
-            let has_pending =
-                self.pending.get(*from).is_some_and(|to| to.arp.is_some() || to.lacp.is_some());
+            let has_pending = self
+                .pending
+                .get(*from)
+                .is_some_and(|to| to.neighbor.is_some() || to.lacp.is_some());
             let due = if has_pending { 0 } else { source.due(now) };
             let Some(port) = self.ports.get_mut(*from).filter(|_| due > 0) else { continue };
             let sent = port.send(due, source.room(), &mut |buffers| source.fill(buffers, now));
@@ -240,7 +252,7 @@ impl Engine {
             for _ in 0..RECEIVE_BATCHES {
                 let count = port.receive(&mut |frames| {
                     if let Some(answer) = sink.verify(index, frames, ticks() - start) {
-                        pending.arp = Some(answer);
+                        pending.neighbor = Some(answer);
                     }
                 });
                 total += count as u64;
@@ -251,19 +263,19 @@ impl Engine {
             if let Some(answer) = sink.lacp_answer.take_if(|_| self.answers_lacp) {
                 pending.lacp = Some(answer);
             }
-            pending.arp.take_if(|answer| send_control(port.as_mut(), answer));
+            pending.neighbor.take_if(|answer| send_control(port.as_mut(), answer));
             pending.lacp.take_if(|answer| send_control(port.as_mut(), answer));
         }
         total > sink.foreign - foreign
     }
 
-    /// Resolves the MAC of each tunnel's remote end by ARP on its interface, and answers ARP requests meanwhile.
+    /// Resolves the MAC of each tunnel's remote end by ARP or ND on its interface, and answers requests meanwhile.
     pub fn resolve(
         &mut self,
         tunnels: &[(usize, Tunnel)],
         within: Duration,
     ) -> Vec<Option<MacAddr>> {
-        let (interval, most) = (self.to_ticks(ARP_INTERVAL), self.to_ticks(within));
+        let (interval, most) = (self.to_ticks(SOLICIT_INTERVAL), self.to_ticks(within));
         let mut macs = vec![None; tunnels.len()];
         let begin = ticks();
         let mut ask_at = begin;
@@ -275,14 +287,13 @@ impl Engine {
             for ((index, tunnel), mac) in tunnels.iter().zip(&mut macs) {
                 let Some(port) = self.ports.get_mut(*index) else { continue };
                 if ask {
-                    send_control(port.as_mut(), &tunnel.arp_request());
+                    send_control(port.as_mut(), &tunnel.solicitation());
                 }
                 let mut answer = None;
                 port.receive(&mut |frames| {
-                    for (sender, asked) in
-                        frames.iter().filter_map(|frame| tunnel.handle_arp(frame))
-                    {
-                        (*mac, answer) = (Some(sender), asked.or(answer));
+                    for message in frames.iter().filter_map(|frame| tunnel.handle_neighbor(frame)) {
+                        *mac = message.remote_mac.or(*mac);
+                        answer = message.reply.or(answer.take());
                     }
                 });
                 if let Some(answer) = answer {

@@ -75,7 +75,7 @@ impl Tagging {
 
     /// Returns the tagging with the remote MAC set to `peer`, if its tunnel leads to `theirs`.
     #[must_use]
-    pub fn resolved(self, theirs: std::net::Ipv4Addr, peer: MacAddr) -> Self {
+    pub fn resolved(self, theirs: std::net::IpAddr, peer: MacAddr) -> Self {
         match self {
             Self::Tunnelled { by, first, count } if by.theirs == theirs => {
                 Self::Tunnelled { by: Tunnel { peer, ..by }, first, count }

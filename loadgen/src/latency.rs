@@ -59,6 +59,17 @@ impl Curve {
         let worst = (100.0, all.microseconds(all.histogram.max()));
         Some(Self(points.chain([worst]).collect()))
     }
+
+    /// Builds the curve that has the median of `curves` at each percentile; `None` if there are none.
+    pub fn median(curves: &[Self]) -> Option<Self> {
+        let point = |index: usize| {
+            let mut all: Vec<(f64, f64)> =
+                curves.iter().filter_map(|curve| curve.0.get(index).copied()).collect();
+            all.sort_by(|one, other| one.1.total_cmp(&other.1));
+            all.get(all.len() / 2).copied()
+        };
+        (0..curves.first()?.0.len()).map(point).collect::<Option<_>>().map(Self)
+    }
 }
 
 impl Latency {
@@ -127,6 +138,14 @@ mod tests {
         assert!(points.is_sorted_by(|a, b| a.0 < b.0 && a.1 <= b.1), "{points:?}");
         assert_eq!(points.last(), Some(&(100.0, 1000.0)));
         assert!(points[1].1 < 100.0, "{points:?}");
+    }
+
+    #[test]
+    fn median_curve_ignores_a_stalled_window() {
+        let curve = |p50, p99| Curve(vec![(50.0, p50), (99.0, p99)]);
+        let windows = [curve(5.0, 9000.0), curve(7.0, 20.0), curve(6.0, 10.0)];
+        assert_eq!(Curve::median(&windows), Some(curve(6.0, 20.0)));
+        assert_eq!(Curve::median(&[]), None);
     }
 
     /// Models a device with 10 us latency that stalls for half a second. Frames that were due during the stall are sent

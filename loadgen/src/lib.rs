@@ -13,17 +13,20 @@
 //! (no coordinated omission).
 //!
 //! **Architecture invariant:** the generator is independent of the device under test: no bridge, no forwarder, no site
-//! file. The packet loop has no allocation, lock, system call or log line, except to wake a peer that does not poll and
-//! to unmap one that has disconnected.
+//! file. The packet loop has no allocation, lock, system call or log line, except to wake a peer that does not poll, to
+//! unmap one that has disconnected, and to answer an IPv6 neighbour solicitation.
 #![expect(clippy::inline_always, reason = "the loops over frames are compiled for each shape")]
 
+pub mod checksum;
 pub mod clock;
 pub mod engine;
 pub mod flow;
+pub mod inner;
 pub mod intervals;
 pub mod lacp;
 pub mod latency;
 pub mod link;
+pub mod neighbor;
 pub mod pace;
 pub mod prepared;
 pub mod probe;
@@ -37,4 +40,5 @@ pub mod steady;
 pub mod tally;
 pub mod template;
 pub mod tunnel;
+pub mod vteps;
 pub mod window;

@@ -13,6 +13,7 @@ use clap::Parser;
 use loadgen::engine::Progress;
 use loadgen::profile::{Profile, ProfileError, section};
 use loadgen::result::{Ending, Figures, Report, WriteError};
+use loadgen::search::Sweep;
 use loadgen::session::{Session, SessionError, Times};
 use signal_hook::consts::{SIGINT, SIGTERM};
 
@@ -39,10 +40,16 @@ struct Cli {
     /// How long to measure, in seconds.
     #[arg(long, value_name = "SECONDS", default_value = "5", value_parser = seconds)]
     seconds: Duration,
-    /// Search for the highest rates with no loss and with 0.5 % loss, and measure latency at 10, 50, 90 and 100 %
+    /// Search for the highest rates with no loss and with 0.5 % loss, and measure latency at `--loads`
     /// of the first rate. Each measurement lasts `--seconds`, and each search trial a tenth of that.
     #[arg(long, conflicts_with = "ndjson")]
     search: bool,
+    /// With `--search`: the loads at which latency is measured, in percent of the rate without loss.
+    #[arg(long, value_name = "PERCENT", value_delimiter = ',', default_value = "10,50,90,100", value_parser = clap::value_parser!(u8).range(1..=100))]
+    loads: Vec<u8>,
+    /// With `--search`: split each latency measurement into this many runs, and report the median of each percentile.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    windows: u32,
     /// How long to send before measuring, once every MAC has been seen.
     #[arg(long, value_name = "SECONDS", default_value = "1", value_parser = seconds)]
     warm_up: Duration,
@@ -141,7 +148,9 @@ fn run(cli: &Cli, report: &mut Report) -> Result<(), Failure> {
         measure: cli.seconds,
     };
     if cli.search {
-        let found = session.search(times, report.ceiling, &stop, print)?;
+        let loads = cli.loads.iter().map(|percent| f64::from(*percent) / 100.0).collect();
+        let sweep = Sweep { loads, windows: cli.windows };
+        let found = session.search(times, &sweep, report.ceiling, &stop, print)?;
         print(&found);
         report.search = Some(found);
     } else {

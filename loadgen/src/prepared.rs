@@ -5,8 +5,9 @@ use std::mem;
 use rte_rs::direct::Access;
 
 use crate::flow::Flows;
+use crate::inner::Inner;
 use crate::probe::{Probe, Unnumbered};
-use crate::template::BLOCK;
+use crate::template::{BLOCK, Shape};
 
 /// Maximum number of prebuilt frames. More would exceed the L2 cache, and building each frame is then faster.
 pub const FLOWS_MAX: u32 = 2048;
@@ -23,15 +24,17 @@ pub struct Prepared {
 }
 
 impl Prepared {
-    /// Stores `frames`, whose MACs are at offset `start` and whose probe is at `probe`. Returns `None` if they are too
-    /// long.
-    pub fn new(frames: impl Iterator<Item = Vec<u8>>, start: usize, probe: usize) -> Option<Self> {
-        let mut all = Self { frames: Vec::new(), probes: Vec::new(), len: 0, probe };
+    /// Stores `frames`, which differ only in their flow. Returns `None` if they are too long.
+    pub fn new(frames: impl Iterator<Item = Vec<u8>>, shape: Shape) -> Option<Self> {
+        let mut all = Self { frames: Vec::new(), probes: Vec::new(), len: 0, probe: 0 };
         for mut frame in frames {
             all.len = Some(frame.len()).filter(|len| *len <= 2 * BLOCK)?;
-            let addresses = frame.get(start..)?.first_chunk()?;
-            let decoded = Probe::decode(addresses, frame.get(probe..)?.first_chunk()?)?;
-            all.probes.push(decoded.unnumbered(addresses));
+            let addresses = frame.get(shape.start()..)?.first_chunk()?;
+            let (header, packet) = frame.split_at_checked(shape.network())?;
+            let stripped = Inner::strip(u16::from_be_bytes(*header.last_chunk()?), packet)?;
+            let decoded = Probe::decode(addresses, stripped.digest, stripped.data.first_chunk()?)?;
+            all.probe = shape.network() + stripped.header_len;
+            all.probes.push(decoded.unnumbered(addresses, stripped.digest));
             frame.resize(all.len.next_multiple_of(BLOCK), 0);
             all.frames.extend(frame);
         }

@@ -100,10 +100,7 @@ pub struct StreamFigures {
 impl Figures {
     /// Summarizes a run; `ceiling` is the generator's own maximum rate.
     pub fn new(streams: &[Stream], outcome: &Outcome, ceiling: f64) -> Self {
-        let mut total = Tally::default();
-        for (tally, _) in &outcome.streams {
-            total += *tally;
-        }
+        let total = outcome.total();
         let rate = outcome.received_per_second();
         let each = streams.iter().zip(&outcome.streams).map(|(stream, (tally, latency_us))| {
             let name = stream.name.clone();
@@ -152,6 +149,9 @@ impl fmt::Display for Figures {
             self.lost,
             self.corrupt,
         )?;
+        if self.total.wrong_peer > 0 {
+            write!(f, "; {} to a wrong peer", self.total.wrong_peer)?;
+        }
         if self.total.unsent > 0 {
             write!(f, "; {} not sent in time", self.total.unsent)?;
         }

@@ -19,8 +19,16 @@ const WIDTH: f64 = 0.01;
 const LEAST: f64 = 0.001;
 /// The fraction of frames that may be lost at the partial-loss rate.
 pub const PARTIAL: f64 = 0.005;
-/// Latency is measured at these fractions of the zero-loss rate.
-pub const LOADS: [f64; 4] = [0.1, 0.5, 0.9, 1.0];
+
+/// The latency measurements that follow a search.
+#[derive(Clone, Debug)]
+pub struct Sweep {
+    /// The loads, as fractions of the zero-loss rate.
+    pub loads: Vec<f64>,
+    /// Number of runs that share the time of a load. Each percentile is their median, so that a stall of the machine
+    /// spoils only the run in which it falls.
+    pub windows: u32,
+}
 
 /// The result of one trial at a fixed rate.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]

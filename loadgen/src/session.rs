@@ -1,7 +1,7 @@
 //! A generator session: opens the devices, calibrates the generator, lets the device under test learn all MACs, and
 //! measures.
 
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
@@ -14,9 +14,10 @@ use rte_rs::{Eal, LcoreError, LcoreThread, pin_to_cpu, ticks};
 
 use crate::clock::ticks_per_second;
 use crate::engine::{Engine, Length, Outcome, Progress, Watch};
+use crate::latency::Curve;
 use crate::link::{LinkError, Links, LoopBack};
 use crate::profile::{Profile, Stream};
-use crate::search::{LOADS, Load, SearchResult, Trial};
+use crate::search::{Load, SearchResult, Sweep, Trial};
 use crate::tally::Tally;
 
 /// Interval at which the control thread passes on progress updates. It is long, because that thread may share a core
@@ -28,6 +29,8 @@ const LINK_POLL: Duration = Duration::from_millis(10);
 const LEARNING_RATE: f64 = 500_000.0;
 /// Maximum duration of the learning phase. A slow device learns the rest during the measurement.
 const LEARNING_MAX: Duration = Duration::from_secs(5);
+/// Maximum number of learning phases with several peers, where each MAC that is still unknown shows as a flood.
+const LEARNING_PASSES_MAX: usize = 20;
 /// Duration of the generator's self-calibration: long enough to be accurate, short enough to go unnoticed.
 const CALIBRATION: Duration = Duration::from_millis(100);
 
@@ -78,7 +81,7 @@ pub enum SessionError {
          under test is still running"
     )]
     LinkLost(String),
-    /// The remote end of a tunnel does not answer ARP.
+    /// The remote end of a tunnel does not answer ARP or ND.
     #[error(
         "nothing on interface {interface} answers for {address}: compare \
          tunnels.{interface}.remote with the address of the device under test"
@@ -86,7 +89,7 @@ pub enum SessionError {
     Neighbor {
         interface: String,
         /// The remote end's address.
-        address: Ipv4Addr,
+        address: IpAddr,
     },
     /// The latency histogram cannot be created.
     #[error("the processor's clock cannot be used for latencies: {0}")]
@@ -149,6 +152,7 @@ impl Session {
         let back = |(port, stream): (usize, &Stream)| Stream {
             from: port,
             to: port,
+            also_to: None,
             arrives: stream.sends.reversed(),
             rate: None,
             ..stream.clone()
@@ -181,7 +185,9 @@ impl Session {
     }
 
     fn ends(&self) -> impl Iterator<Item = usize> {
-        self.streams.iter().flat_map(|stream| [stream.from, stream.to])
+        self.streams.iter().flat_map(|stream| {
+            [stream.from, stream.to].into_iter().chain(stream.also_to.map(|(port, _)| port))
+        })
     }
 
     /// Waits for the links, lets the device learn all MACs, and warms up.
@@ -197,7 +203,14 @@ impl Session {
         if let Some(wait) = times.forwarding {
             self.wait_for_forwarding(&learning, wait, stop)?;
         }
-        self.run(&learning, Length::Once(LEARNING_MAX), stop, |_| ())?;
+        let has_peers =
+            |stream: &Stream| stream.sends.tunnel().is_some_and(|by| by.our_vteps.count > 1);
+        for _ in 0..if learning.iter().any(has_peers) { LEARNING_PASSES_MAX } else { 1 } {
+            let total = self.run(&learning, Length::Once(LEARNING_MAX), stop, |_| ())?.total();
+            if total.wrong_peer + total.lost() == 0 {
+                break;
+            }
+        }
         let streams = self.streams.clone();
         if !times.warm_up.is_zero() {
             self.run(&streams, Length::Roughly(times.warm_up), stop, |_| ())?;
@@ -211,6 +224,7 @@ impl Session {
     pub fn search(
         &mut self,
         times: Times,
+        sweep: &Sweep,
         ceiling: f64,
         stop: &AtomicBool,
         mut watch: impl FnMut(&Trial),
@@ -229,10 +243,17 @@ impl Session {
             watch(&trial);
             Ok::<_, SessionError>(trial)
         })?;
-        for of_zero_loss in LOADS.into_iter().filter(|_| found.zero_loss > 0.0) {
+        for &of_zero_loss in sweep.loads.iter().filter(|_| found.zero_loss > 0.0) {
             let rate = found.zero_loss * of_zero_loss;
-            let (trial, outcome) = self.trial(rate, times.measure, stop)?;
-            found.loads.push(Load { of_zero_loss, trial, latency_us: outcome.latency });
+            let (mut trial, mut curves) = (Trial { rate, sent: 0, lost: 0, unsent: 0 }, Vec::new());
+            for _ in 0..sweep.windows {
+                let (window, outcome) = self.trial(rate, times.measure / sweep.windows, stop)?;
+                trial.sent += window.sent;
+                trial.lost += window.lost;
+                trial.unsent += window.unsent;
+                curves.extend(outcome.latency);
+            }
+            found.loads.push(Load { of_zero_loss, trial, latency_us: Curve::median(&curves) });
         }
         Ok(found)
     }
@@ -251,10 +272,7 @@ impl Session {
         };
         let streams: Vec<Stream> = self.streams.iter().map(paced).collect();
         let outcome = self.run(&streams, Length::For(length), stop, |_| ())?;
-        let mut total = Tally::default();
-        for (tally, _) in &outcome.streams {
-            total += *tally;
-        }
+        let total = outcome.total();
         let Tally { sent, unsent, .. } = total;
         Ok((Trial { rate, sent, lost: total.lost(), unsent }, outcome))
     }

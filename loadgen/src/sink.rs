@@ -5,13 +5,15 @@ use rte_rs::direct::Access;
 use wire::reserved::PROBE;
 
 use crate::flow::Tagging;
+use crate::inner::Inner;
 use crate::lacp::{self, LacpFrame};
 use crate::latency::Latency;
-use crate::probe::{ETHER_TYPE, Probe};
+use crate::neighbor::NeighborFrame;
+use crate::probe::Probe;
 use crate::profile::Stream;
 use crate::tally::Tally;
-use crate::template::{Shape, Template, payload};
-use crate::tunnel::{ArpFrame, Tunnel};
+use crate::template::{Template, payload};
+use crate::tunnel::{Opened, Tunnel};
 use crate::window::{Arrival, Window};
 
 /// The sink's expectations and receive state for one stream.
@@ -19,22 +21,32 @@ use crate::window::{Arrival, Window};
 struct Expected {
     to: usize,
     arrives: Tagging,
+    /// Whether frames arrive on two uplinks.
+    is_split: bool,
     window: Window,
     /// Whether latency is recorded. Without a rate it would only reflect queue lengths.
     is_paced: bool,
     latency: Latency,
 }
 
+/// The sink's view of an interface.
+#[derive(Clone, Copy, Debug)]
+struct Ingress {
+    /// The interface that its frames count as arriving on: itself or, for a second uplink, the first.
+    counts_as: usize,
+    /// The tunnel in which frames arrive.
+    tunnel: Option<Tunnel>,
+}
+
 /// The receiving end of all streams.
 #[derive(Debug)]
 pub struct Sink {
-    run: u16,
+    run: u8,
     expected: Vec<Expected>,
-    /// The tunnel in which frames arrive, by interface.
-    tunnels: Vec<Option<Tunnel>>,
-    /// The stream of the frame just received, whose next frames may take the fast path; `None` for a rate-limited
-    /// stream.
-    last_received: Option<u16>,
+    /// The receiving interfaces, by index.
+    ingresses: Vec<Ingress>,
+    /// The stream of the frame just received if that was next in sequence, so that its successors try the fast path.
+    last_received: Option<u8>,
     /// The counts of each stream.
     pub tallies: Vec<Tally>,
     /// Our frames that were corrupted in transit, and so cannot be attributed to a stream.
@@ -55,37 +67,56 @@ enum Rejection {
 }
 
 /// The contents of a verified frame.
-struct Verified {
+struct Verified<'f> {
     probe: Probe,
+    addresses: &'f [u8; 12],
     /// The VID or VNI.
     number: Option<u32>,
-    is_group: bool,
+    /// The indices of the source and destination VTEPs; zeros without a tunnel.
+    vteps: (u32, u32),
+}
+
+impl Verified<'_> {
+    /// Whether the frame went between the VTEPs of its two MACs.
+    #[inline(always)]
+    fn has_right_vteps(&self, tunnel: &Tunnel) -> bool {
+        let [_, _, a, b, c, d, _, _, e, f, g, h] = *self.addresses;
+        let source = tunnel.their_vteps.select(self.probe.lane, u32::from_be_bytes([e, f, g, h]));
+        let destination =
+            tunnel.our_vteps.select(self.probe.lane, u32::from_be_bytes([a, b, c, d]));
+        self.vteps == (source, destination)
+    }
 }
 
 impl Sink {
     /// Creates the sink for run number `run`. All memory is allocated here.
     pub fn new(
         streams: &[Stream],
-        run: u16,
+        run: u8,
         ticks_per_second: u64,
     ) -> Result<Self, hdrhistogram::CreationError> {
         let expected = streams.iter().map(|stream| {
             let latency = Latency::new(ticks_per_second)?;
             let Stream { to, arrives, .. } = *stream;
-            let is_paced = stream.rate.is_some();
-            Ok(Expected { to, arrives, window: Window::default(), is_paced, latency })
+            let (is_paced, is_split) = (stream.rate.is_some(), stream.also_to.is_some());
+            Ok(Expected { to, arrives, is_split, window: Window::default(), is_paced, latency })
         });
-        let ports = streams.iter().map(|stream| stream.to + 1).max().unwrap_or_default();
-        let mut tunnels = vec![None; ports];
-        for stream in streams {
-            if let Some(slot) = tunnels.get_mut(stream.to) {
-                *slot = stream.arrives.tunnel();
-            }
+        let ends = streams.iter().flat_map(|stream| {
+            let also = stream.also_to.map(|(port, tunnel)| (port, Some(tunnel)));
+            let ends = std::iter::once((stream.to, stream.arrives.tunnel())).chain(also);
+            ends.map(|(port, tunnel)| (port, Ingress { counts_as: stream.to, tunnel }))
+        });
+        let mut ingresses = Vec::new();
+        for (port, ingress) in ends {
+            ingresses.extend(
+                (ingresses.len()..=port).map(|counts_as| Ingress { counts_as, tunnel: None }),
+            );
+            ingresses[port] = ingress;
         }
         Ok(Self {
             run,
             expected: expected.collect::<Result<_, _>>()?,
-            tunnels,
+            ingresses,
             last_received: None,
             tallies: vec![Tally::default(); streams.len()],
             corrupt: 0,
@@ -94,17 +125,26 @@ impl Sink {
         })
     }
 
-    /// Verifies and counts the frames that interface `port` received at `now`. An ARP request for a tunnel endpoint is
-    /// not counted; its reply is returned.
+    /// Verifies and counts the frames that interface `port` received at `now`. An ARP or ND request for a tunnel
+    /// endpoint is not counted; its reply is returned.
     #[inline(never)]
-    pub fn verify(&mut self, port: usize, mut frames: &[&[u8]], now: u64) -> Option<ArpFrame> {
-        let mut answer = None;
+    pub fn verify(&mut self, port: usize, mut frames: &[&[u8]], now: u64) -> Option<NeighborFrame> {
+        let unknown = Ingress { counts_as: port, tunnel: None };
+        let Ingress { counts_as, tunnel } = self.ingresses.get(port).copied().unwrap_or(unknown);
+        let (tunnel, mut answer) = (tunnel.as_ref(), None);
         while let [frame, rest @ ..] = frames {
             Access::Read.look_ahead(frames, 0);
             frames = rest;
-            answer = self.verify_one(port, frame, now).or(answer);
+            let seen = match tunnel {
+                Some(tunnel) => decapsulate(tunnel, frame, self.run),
+                None => read(frame, self.run),
+            };
+            match seen {
+                Ok(seen) => self.count(counts_as, tunnel, &seen, now),
+                Err(rejection) => answer = self.reject(rejection, port, tunnel, frame).or(answer),
+            }
             if let Some(stream) = self.last_received.take() {
-                frames = &frames[self.count_in_order(stream, frames)..];
+                frames = &frames[self.count_in_order(stream, tunnel, frames, now)..];
             }
         }
         answer
@@ -112,57 +152,62 @@ impl Sink {
 
     /// Fast path: counts the leading frames that are intact and next in sequence for `stream`, and returns their
     /// number.
-    fn count_in_order(&mut self, stream: u16, frames: &[&[u8]]) -> usize {
-        let expected = &mut self.expected[usize::from(stream)];
+    fn count_in_order(
+        &mut self,
+        stream: u8,
+        tunnel: Option<&Tunnel>,
+        frames: &[&[u8]],
+        now: u64,
+    ) -> usize {
+        let (expected, run) = (&mut self.expected[usize::from(stream)], self.run);
         let row = InOrderRun {
-            run: self.run,
             stream,
             sequence: expected.window.next(),
-            first: expected.arrives.number(0).unwrap_or_default(),
+            first: expected.arrives.number(0),
+            now,
+            latency: expected.is_paced.then_some(&mut expected.latency),
         };
-        let count = match (Shape::of(expected.arrives), expected.arrives.tunnel()) {
-            (Shape::Untagged, _) => row.count(frames, |frame| untagged(frame, None)),
-            (Shape::Tagged, _) => row.count(frames, tagged),
-            (Shape::Vxlan, Some(tunnel)) => row.count(frames, |frame| {
-                let (vni, inner) = tunnel.decapsulate_fast(frame)?;
-                untagged(inner, Some(vni))
+        let count = match tunnel {
+            None => row.count(frames, |frame| read(frame, run).ok()),
+            Some(tunnel) => row.count(frames, |frame| {
+                decapsulate(tunnel, frame, run).ok().filter(|seen| seen.has_right_vteps(tunnel))
             }),
-            _ => 0,
         };
         expected.window.extend(count as u64);
         self.tallies[usize::from(stream)].received += count as u64;
         count
     }
 
-    #[inline]
-    fn verify_one(&mut self, port: usize, frame: &[u8], now: u64) -> Option<ArpFrame> {
-        let seen = match self.tunnels.get(port) {
-            Some(Some(tunnel)) => decapsulate(tunnel, frame, self.run),
-            _ => read(frame, self.run),
-        };
-        match seen {
-            Ok(seen) => self.count(port, &seen, now),
+    /// Counts a frame that belongs to no stream, and returns the reply if it is an ARP or ND request.
+    #[cold]
+    fn reject(
+        &mut self,
+        rejection: Rejection,
+        port: usize,
+        tunnel: Option<&Tunnel>,
+        frame: &[u8],
+    ) -> Option<NeighborFrame> {
+        match rejection {
             // Do not count a gateway's legacy loop probes as corrupt: they have the same `EtherType` as the generator's
             // frames.
-            Err(Rejection::Corrupt) if frame.starts_with(&PROBE.octets()) => self.foreign += 1,
-            Err(Rejection::Corrupt) => self.corrupt += 1,
-            Err(Rejection::Foreign) => {
-                let tunnel = self.tunnels.get(port).copied().flatten();
-                if let Some((_, answer)) = tunnel.and_then(|tunnel| tunnel.handle_arp(frame)) {
-                    return answer;
+            Rejection::Corrupt if frame.starts_with(&PROBE.octets()) => self.foreign += 1,
+            Rejection::Corrupt => self.corrupt += 1,
+            Rejection::Foreign => {
+                if let Some(message) = tunnel.and_then(|tunnel| tunnel.handle_neighbor(frame)) {
+                    return message.reply;
                 }
                 self.lacp_answer = lacp::answer(frame, port).or(self.lacp_answer);
                 self.foreign += 1;
             }
-            Err(Rejection::Stale) => {}
+            Rejection::Stale => {}
         }
         None
     }
 
-    #[inline]
-    fn count(&mut self, port: usize, seen: &Verified, now: u64) {
-        let Probe { stream, lane, sequence, stamp, .. } = seen.probe;
-        let index = usize::from(stream);
+    #[inline(always)]
+    fn count(&mut self, port: usize, tunnel: Option<&Tunnel>, seen: &Verified<'_>, now: u64) {
+        let Probe { stream, lane, sequence, .. } = seen.probe;
+        let (index, is_group) = (usize::from(stream), seen.addresses[0] & 1 != 0);
         let (Some(expected), Some(tally)) =
             (self.expected.get_mut(index), self.tallies.get_mut(index))
         else {
@@ -172,11 +217,19 @@ impl Sink {
         if lane == Probe::MALFORMED {
             tally.malformed_received += 1;
         } else if port != expected.to {
-            let count = if seen.is_group { &mut tally.copies } else { &mut tally.wrong_port };
+            let count = if is_group { &mut tally.copies } else { &mut tally.wrong_port };
             *count += 1;
         } else if seen.number != expected.arrives.number(lane) {
             tally.wrong_vlan += 1;
+        } else if let Some(tunnel) = tunnel.filter(|tunnel| !seen.has_right_vteps(tunnel)) {
+            let is_replica = is_group && tunnel.our_vteps.carries(lane, seen.vteps.1);
+            let count = if is_replica { &mut tally.replicas } else { &mut tally.wrong_peer };
+            *count += 1;
         } else {
+            // Two uplinks each deliver a part of the sequence, so the fast path would only repeat work.
+            if sequence == expected.window.next() && !expected.is_split {
+                self.last_received = Some(stream);
+            }
             match expected.window.record(sequence) {
                 Arrival::InOrder => tally.received += 1,
                 Arrival::Reordered => {
@@ -193,9 +246,7 @@ impl Sink {
                 }
             }
             if expected.is_paced {
-                expected.latency.record(stamp, now);
-            } else {
-                self.last_received = Some(stream);
+                expected.latency.record(seen.probe.due(now), now);
             }
         }
     }
@@ -205,6 +256,11 @@ impl Sink {
         self.tallies.iter().map(|tally| tally.received).sum()
     }
 
+    /// The same with the replicas of broadcasts, which rates include.
+    pub fn delivered(&self) -> u64 {
+        self.tallies.iter().map(|tally| tally.received + tally.replicas).sum()
+    }
+
     /// The latencies of each stream.
     pub fn latencies(&self) -> impl Iterator<Item = &Latency> {
         self.expected.iter().map(|expected| &expected.latency)
@@ -212,92 +268,78 @@ impl Sink {
 }
 
 /// The expected header values of consecutive frames of one stream.
-#[derive(Clone, Copy)]
-struct InOrderRun {
-    run: u16,
-    stream: u16,
+struct InOrderRun<'l> {
+    stream: u8,
     /// Sequence number of the first frame.
     sequence: u64,
     /// The VID or VNI of the stream's first VLAN.
-    first: u32,
+    first: Option<u32>,
+    now: u64,
+    latency: Option<&'l mut Latency>,
 }
 
-/// A frame's MACs, its VID or VNI, and its bytes from the probe on.
-type Parts<'f> = (&'f [u8; 12], Option<u32>, &'f [u8]);
-
-impl InOrderRun {
-    /// Returns the number of leading `frames` that continue the sequence.
+impl InOrderRun<'_> {
+    /// Returns the number of leading `frames` that continue the sequence, and records their latencies.
     #[inline(never)]
-    fn count(self, frames: &[&[u8]], split: impl Fn(&[u8]) -> Option<Parts<'_>>) -> usize {
-        let belongs = |frame, sequence| {
-            let (addresses, number, rest) = split(frame)?;
-            let (wire, rest) = rest.split_first_chunk()?;
-            let probe = Probe::decode(addresses, wire)?;
-            let is_next = (probe.run, probe.stream) == (self.run, self.stream)
-                && probe.sequence == sequence
-                && probe.lane != Probe::MALFORMED
-                && number.is_none_or(|number| number == self.first + u32::from(probe.lane));
-            (is_next && is_payload(rest, probe.data_len)).then_some(())
-        };
-        for (index, frame) in frames.iter().enumerate() {
+    fn count<'f>(
+        mut self,
+        frames: &[&'f [u8]],
+        verify: impl Fn(&'f [u8]) -> Option<Verified<'f>>,
+    ) -> usize {
+        for (index, &frame) in frames.iter().enumerate() {
             Access::Read.look_ahead(frames, index);
-            if belongs(frame, self.sequence + index as u64).is_none() {
+            let Some(Verified { probe, number, .. }) = verify(frame) else { return index };
+            let is_next = probe.stream == self.stream
+                && probe.sequence == self.sequence + index as u64
+                && probe.lane != Probe::MALFORMED
+                && number == self.first.map(|first| first + u32::from(probe.lane));
+            if !is_next {
                 return index;
+            }
+            if let Some(latency) = &mut self.latency {
+                latency.record(probe.due(self.now), self.now);
             }
         }
         frames.len()
     }
 }
 
+/// Whether `found` is the expected payload after `probe`, behind IP and UDP headers of `header_len` bytes.
 #[inline(always)]
-fn untagged(frame: &[u8], vni: Option<u32>) -> Option<Parts<'_>> {
-    let (addresses, rest) = frame.split_first_chunk()?;
-    Some((addresses, vni, strip_type(ETHER_TYPE, rest)?))
-}
-
-#[inline(always)]
-fn tagged(frame: &[u8]) -> Option<Parts<'_>> {
-    let (addresses, rest) = frame.split_first_chunk()?;
-    let (tci, rest) = ether_type(strip_type(Tpid::CTag.ether_type(), rest)?).ok()?;
-    Some((addresses, Some(u32::from(tci & 0x0fff)), strip_type(ETHER_TYPE, rest)?))
-}
-
-#[inline(always)]
-fn strip_type(expected: u16, bytes: &[u8]) -> Option<&[u8]> {
-    let (found, rest) = ether_type(bytes).ok()?;
-    (found == expected).then_some(rest)
-}
-
-/// Whether `found` is the expected payload after a probe with this `data_len`.
-#[inline(always)]
-fn is_payload(found: &[u8], data_len: u16) -> bool {
-    /// Payload length of the shortest frame, which is compared without calling `memcmp`.
-    const SHORTEST: usize = Template::MIN_LEN - wire::ethernet::HEADER_LEN - Probe::LEN;
-    const { assert!(SHORTEST == size_of::<u128>() + size_of::<u16>()) };
-    if usize::from(data_len) == Probe::LEN + SHORTEST {
-        let ends = |bytes: &[u8]| {
-            Some((
-                u128::from_ne_bytes(*bytes.first_chunk()?),
-                u16::from_ne_bytes(*bytes.last_chunk()?),
-            ))
-        };
-        return found.len() == SHORTEST && ends(found) == payload(SHORTEST).and_then(ends);
+fn is_payload(found: &[u8], probe: &Probe, header_len: usize) -> bool {
+    if usize::from(probe.data_len & !Probe::HOLLOW) != Probe::LEN + found.len() {
+        return false;
     }
-    usize::from(data_len & !Probe::HOLLOW) == Probe::LEN + found.len()
-        && (data_len & Probe::HOLLOW != 0 || Some(found) == payload(found.len()))
+    if probe.is_hollow() || found.is_empty() {
+        return true;
+    }
+    let expected = payload(header_len, found.len());
+    // Compare the payload of the shortest frames without calling `memcmp`.
+    if (16..=32).contains(&found.len()) {
+        let ends = |bytes: &[u8]| {
+            Some([*bytes.first_chunk()?, *bytes.last_chunk()?].map(u128::from_ne_bytes))
+        };
+        return ends(found) == expected.and_then(ends);
+    }
+    Some(found) == expected
 }
 
 /// Decapsulates and verifies a frame. An inner frame with a tag gets no VNI, and so counts as being in a wrong VLAN.
-#[inline]
-fn decapsulate(tunnel: &Tunnel, frame: &[u8], run: u16) -> Result<Verified, Rejection> {
-    let (vni, inner) = tunnel.decapsulate(frame).ok_or(Rejection::Foreign)?;
+/// The UDP checksum is verified together with the payload.
+#[inline(always)]
+fn decapsulate<'f>(tunnel: &Tunnel, frame: &'f [u8], run: u8) -> Result<Verified<'f>, Rejection> {
+    let opened @ Opened { vni, vteps, inner, .. } =
+        tunnel.decapsulate(frame).ok_or(Rejection::Foreign)?;
     let seen = read(inner, run)?;
-    Ok(Verified { number: seen.number.is_none().then_some(vni), ..seen })
+    if !seen.probe.is_hollow() && !opened.is_intact() {
+        return Err(Rejection::Corrupt);
+    }
+    Ok(Verified { number: seen.number.is_none().then_some(vni), vteps, ..seen })
 }
 
 /// Parses a frame and verifies every byte of it.
-#[inline]
-fn read(frame: &[u8], run: u16) -> Result<Verified, Rejection> {
+#[inline(always)]
+fn read(frame: &[u8], run: u8) -> Result<Verified<'_>, Rejection> {
     let (addresses, rest) = frame.split_first_chunk::<12>().ok_or(Rejection::Foreign)?;
     let (ether_type, rest) = ether_type(rest)?;
     let (number, ether_type, rest) = if Tpid::from_ether_type(ether_type).is_some() {
@@ -307,21 +349,20 @@ fn read(frame: &[u8], run: u16) -> Result<Verified, Rejection> {
     } else {
         (None, ether_type, rest)
     };
-    if ether_type != ETHER_TYPE {
-        return Err(Rejection::Foreign);
-    }
-    let (wire, rest) = rest.split_first_chunk().ok_or(Rejection::Corrupt)?;
-    let probe = Probe::decode(addresses, wire).ok_or(Rejection::Corrupt)?;
+    let stripped = Inner::strip(ether_type, rest).ok_or(Rejection::Foreign)?;
+    let (wire, mut rest) = stripped.data.split_first_chunk().ok_or(Rejection::Corrupt)?;
+    let probe = Probe::decode(addresses, stripped.digest, wire).ok_or(Rejection::Corrupt)?;
     if probe.run != run {
         return Err(Rejection::Stale);
     }
     // Only a minimum-length frame may have padding after the payload.
-    let len = usize::from(probe.data_len).wrapping_sub(Probe::LEN);
-    let unpadded = rest.get(..len).filter(|_| frame.len() <= Template::MIN_LEN);
-    if !is_payload(unpadded.unwrap_or(rest), probe.data_len) {
+    if frame.len() <= Template::MIN_LEN {
+        rest = rest.get(..usize::from(probe.data_len).wrapping_sub(Probe::LEN)).unwrap_or(rest);
+    }
+    if !is_payload(rest, &probe, stripped.header_len) {
         return Err(Rejection::Corrupt);
     }
-    Ok(Verified { probe, number, is_group: addresses[0] & 1 != 0 })
+    Ok(Verified { probe, addresses, number, vteps: (0, 0) })
 }
 
 /// Splits off a big-endian 16-bit field.

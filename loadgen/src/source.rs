@@ -10,13 +10,16 @@ use crate::prepared::{FLOWS_MAX, Prepared};
 use crate::probe::Probe;
 use crate::profile::Stream;
 use crate::tally::Tally;
-use crate::template::{Patch, Shape, Template};
+use crate::template::{BLOCK, Patch, Shape, Template};
+use crate::tunnel::Kind;
 
 /// The I/G bit of a MAC's first byte: a group address, which is invalid as a source.
 const GROUP: u64 = 1 << 40;
 const BROADCAST: u64 = 0xffff_ffff_ffff;
 /// The VID that IEEE 802.1Q reserves, which no frame may carry.
 const RESERVED_VID: u32 = 4095;
+/// Distance in frames at which a third block is prefetched.
+const THIRD_BLOCK_AHEAD: usize = 12;
 
 /// Selects a fraction of the frames, evenly spaced.
 #[derive(Clone, Copy, Debug)]
@@ -50,11 +53,12 @@ impl Share {
 /// The sending end of a stream.
 #[derive(Debug)]
 pub struct Source {
-    stream: u16,
-    run: u16,
+    stream: u8,
+    run: u8,
     sends: Tagging,
     templates: Vec<Template>,
     next_template: usize,
+    has_third_block: bool,
     flows: Flows,
     broadcast: Share,
     malformed: Share,
@@ -73,15 +77,21 @@ pub struct Source {
 
 impl Source {
     /// Creates the source of stream number `index`, which generates at most `frames`.
-    pub fn new(stream: &Stream, index: u16, run: u16, frames: u64, ticks_per_second: u64) -> Self {
-        let template = |len: &u16| Template::new(usize::from(*len), stream.sends);
-        let templates: Vec<Template> = stream.frame_lens.iter().map(template).collect();
+    pub fn new(stream: &Stream, index: u8, run: u8, frames: u64, ticks_per_second: u64) -> Self {
+        // Both lists advance with each frame. Shifting the protocols in each round pairs each with every length.
+        let round = |shift| {
+            let inners = stream.inners.iter().cycle().skip(shift);
+            let pairs = stream.frame_lens.iter().zip(inners);
+            pairs.map(|(len, inner)| Template::new(usize::from(*len), stream.sends, *inner))
+        };
+        let templates: Vec<Template> = (0..stream.inners.len()).flat_map(round).collect();
         let source = Self {
             prepared: None,
             stream: index,
             run,
             sends: stream.sends,
             room: templates.iter().map(Template::room).max().unwrap_or_default(),
+            has_third_block: templates.iter().any(Template::has_third_block),
             templates,
             next_template: 0,
             flows: stream.flows(),
@@ -99,11 +109,11 @@ impl Source {
 
     fn prepare(&self) -> Option<Prepared> {
         let ([template], shape) = (&self.templates[..], Shape::of(self.sends)) else { return None };
-        if !self.is_plain || self.flows.count() > FLOWS_MAX {
+        if !self.is_plain || self.flows.count() > FLOWS_MAX || template.has_checksum() {
             return None;
         }
         let frame = |flow| template.to_frame(&self.patch(self.flows.get(flow), 0));
-        Prepared::new((0..self.flows.count()).map(frame), shape.start(), shape.probe())
+        Prepared::new((0..self.flows.count()).map(frame), shape)
     }
 
     /// The send counts, with the frames that were due before `end` and not sent.
@@ -141,11 +151,29 @@ impl Source {
             self.sequence += buffers.len() as u64;
             return;
         }
-        match (self.is_plain, Shape::of(self.sends)) {
-            (true, Shape::Untagged) => self.fill_with(Shape::Untagged, buffers, now, Self::plain),
-            (true, Shape::Tagged) => self.fill_with(Shape::Tagged, buffers, now, Self::plain),
-            (true, Shape::Vxlan) => self.fill_with(Shape::Vxlan, buffers, now, Self::plain),
-            (_, shape) => self.fill_with(shape, buffers, now, Self::next),
+        if self.is_plain {
+            self.fill_by_shape(buffers, now, Self::plain);
+        } else {
+            self.fill_by_shape(buffers, now, Self::next);
+        }
+    }
+
+    /// Selects the loop that is compiled for the stream's shape.
+    #[inline(never)]
+    fn fill_by_shape(
+        &mut self,
+        buffers: &mut [&mut [u8]],
+        now: u64,
+        next: impl Fn(&mut Self, u64) -> Patch,
+    ) {
+        const VXLAN: Shape = Shape::Tunnelled(Kind::Vxlan);
+        const VXLAN6: Shape = Shape::Tunnelled(Kind::Vxlan6);
+        match Shape::of(self.sends) {
+            Shape::Untagged => self.fill_with(Shape::Untagged, buffers, now, next),
+            Shape::Tagged => self.fill_with(Shape::Tagged, buffers, now, next),
+            VXLAN => self.fill_with(VXLAN, buffers, now, next),
+            VXLAN6 => self.fill_with(VXLAN6, buffers, now, next),
+            shape @ Shape::Tunnelled(Kind::Gre) => self.fill_with(shape, buffers, now, next),
         }
     }
 
@@ -159,6 +187,12 @@ impl Source {
     ) {
         for index in 0..buffers.len() {
             Access::Write.look_ahead(buffers, index);
+            if self.has_third_block
+                && let Some(later) = buffers.get(index + THIRD_BLOCK_AHEAD)
+                && let Some(block) = later.get(2 * BLOCK..3 * BLOCK)
+            {
+                Access::Write.fetch(block);
+            }
             let buffer = &mut buffers[index];
             let patch = next(self, now);
             if self.next_template >= self.templates.len() {
@@ -182,11 +216,12 @@ impl Source {
     #[inline(always)]
     const fn patch(&self, Flow { source, destination, lane }: Flow, stamp: u64) -> Patch {
         let Self { run, stream, sequence, .. } = *self;
-        let probe = Probe { run, stream, lane, data_len: 0, sequence, stamp };
+        let probe =
+            Probe { run, stream, lane, data_len: 0, sequence, stamp: Probe::to_stamp(stamp) };
         Patch { destination, source, number: self.sends.number(lane), probe }
     }
 
-    #[inline]
+    #[inline(always)]
     fn next(&mut self, now: u64) -> Patch {
         let stamp = self.pacer.take(now);
         let patch = self.plain(stamp);
@@ -223,7 +258,13 @@ mod tests {
     fn prebuilt_frames_equal_individually_built_ones() {
         let tunnel =
             "vlan = '5-9'\n[tunnels.a]\nkind = 'vxlan'\nlocal = '192.0.2.1'\nremote = '192.0.2.2'";
-        for keys in ["octets = 60", "vlan = '5-9'\norder = 'random'", "octets = 128", tunnel] {
+        for keys in [
+            "octets = 60",
+            "vlan = '5-9'\norder = 'random'",
+            "octets = 128",
+            "inner = 'ipv4'",
+            tunnel,
+        ] {
             let text = format!(
                 "interfaces.a.kind = 'ring'\n[streams.s]\nfrom = 'a'\nto = 'a'\nstations = 9\n{keys}"
             );

@@ -23,6 +23,10 @@ pub struct Tally {
     pub wrong_vlan: u64,
     /// Frames that arrived at another interface; they count as lost unless they also arrived at the right one.
     pub wrong_port: u64,
+    /// Frames that were tunnelled to a peer that their destination MAC is not behind, as unknown unicast is.
+    pub wrong_peer: u64,
+    /// Copies of broadcasts for further peers of their VNI. The copy for one peer counts as `received`.
+    pub replicas: u64,
     /// Copies of broadcasts that arrived at other interfaces, which is allowed.
     pub copies: u64,
     /// Malformed frames sent, which no bridge may forward.
@@ -48,6 +52,8 @@ impl AddAssign for Tally {
         self.late += other.late;
         self.wrong_vlan += other.wrong_vlan;
         self.wrong_port += other.wrong_port;
+        self.wrong_peer += other.wrong_peer;
+        self.replicas += other.replicas;
         self.copies += other.copies;
         self.malformed_sent += other.malformed_sent;
         self.malformed_received += other.malformed_received;

@@ -7,6 +7,7 @@ use toml::Value;
 
 use super::{ProfileError, mac_number};
 use crate::flow::{Flows, MacRange, Order, Tagging};
+use crate::inner::Inner;
 use crate::probe::Probe;
 use crate::template::Template;
 use crate::tunnel::Tunnel;
@@ -27,6 +28,10 @@ pub struct Stream {
     pub from: usize,
     /// Index of the interface that should receive the frames.
     pub to: usize,
+    /// A second uplink on which the frames may arrive instead: its interface and its tunnel.
+    pub also_to: Option<(usize, Tunnel)>,
+    /// The protocols that carry the probe, used round robin; at least one.
+    pub inners: &'static [Inner],
     /// Frame lengths in bytes, used round robin; including the tag, excluding the FCS.
     pub frame_lens: Vec<u16>,
     /// The tagging of sent frames.
@@ -74,6 +79,7 @@ impl Stream {
         Self {
             from: self.to,
             to: self.from,
+            also_to: None,
             sends: self.arrives,
             arrives: self.sends,
             source: self.destination,
@@ -86,8 +92,8 @@ impl Stream {
 /// The shortest tagged frame that still has Ethernet's minimum length without its tag.
 const MIN_TAGGED_LEN: u16 = 64;
 
-/// Maximum length of a tunnel's headers in bytes.
-const TUNNEL_OVERHEAD: u16 = 50;
+/// Length of a tunnel's headers in bytes, at most, over IPv4 and over IPv6.
+const TUNNEL_OVERHEAD: [u16; 2] = [50, 70];
 
 /// The keys of a `[streams.NAME]` section.
 #[derive(Debug, Deserialize)]
@@ -95,6 +101,8 @@ const TUNNEL_OVERHEAD: u16 = 50;
 struct Section {
     from: String,
     to: String,
+    also_to: Option<String>,
+    inner: Option<String>,
     octets: Option<Value>,
     vlan: Option<Value>,
     arrives: Option<Value>,
@@ -149,6 +157,8 @@ pub(super) fn read(
         name: name.to_owned(),
         from,
         to,
+        also_to: section.also_to.as_deref().map(|name| keys.uplink(name, to)).transpose()?,
+        inners: keys.inners(section.inner.as_deref())?,
         frame_lens: keys.frame_lens(section.octets.as_ref(), [from, to])?,
         sends,
         arrives,
@@ -188,6 +198,33 @@ impl Keys<'_> {
             };
             self.error(key, format!("there is no interface {name:?}"), remedy)
         })
+    }
+
+    /// Finds a second uplink, which must lead to the same VTEPs as the interface `to`.
+    fn uplink(&self, name: &str, to: usize) -> Result<(usize, Tunnel), ProfileError> {
+        let index = self.interface("also_to", name)?;
+        let ends = |tunnel: Tunnel| (tunnel.kind, tunnel.our_vteps, tunnel.their_vteps);
+        match [index, to].map(|at| self.tunnels.get(at).copied().flatten()) {
+            [Some(second), Some(first)] if ends(second) == ends(first) => Ok((index, second)),
+            _ => Err(self.error(
+                "also_to",
+                format!("interface {name:?} has not the same tunnels as the interface of `to`"),
+                "give both a [tunnels] section with the same kind, peers and remote_vtep",
+            )),
+        }
+    }
+
+    fn inners(&self, inner: Option<&str>) -> Result<&'static [Inner], ProfileError> {
+        match inner {
+            None | Some("raw") => Ok(&[Inner::Raw]),
+            Some("ipv4") => Ok(&[Inner::Ipv4]),
+            Some("ipv6") => Ok(&[Inner::Ipv6]),
+            Some("both") => Ok(&[Inner::Ipv4, Inner::Ipv6]),
+            Some(other) => {
+                let remedy = "write \"raw\", \"ipv4\", \"ipv6\" or \"both\"";
+                Err(self.error("inner", format!("{other:?} is not a valid protocol"), remedy))
+            }
+        }
     }
 
     /// Parses a range of VIDs, or of VNIs if the interface has a tunnel.
@@ -279,10 +316,10 @@ impl Keys<'_> {
         ends: [usize; 2],
     ) -> Result<Vec<u16>, ProfileError> {
         let mtu = ends.iter().filter_map(|end| self.interfaces.get(*end)).map(|end| end.mtu).min();
-        let in_tunnel = |end: &usize| self.tunnels.get(*end).is_some_and(Option::is_some);
-        let headers = if ends.iter().any(in_tunnel) { TUNNEL_OVERHEAD } else { 0 };
+        let tunnels = ends.iter().filter_map(|end| *self.tunnels.get(*end)?);
+        let headers = tunnels.map(|tunnel| TUNNEL_OVERHEAD[usize::from(tunnel.ours.is_ipv6())]);
         // A frame may exceed the MTU by an Ethernet header and a tag.
-        let most = mtu.unwrap_or(1500) + 18 - headers;
+        let most = mtu.unwrap_or(1500) + 18 - headers.max().unwrap_or_default();
         let refused = |value: &Value| {
             let least = Template::MIN_LEN;
             let remedy = format!(

@@ -86,6 +86,22 @@ fn vlan_numbers_are_vnis_on_tunnel_interface() {
 }
 
 #[test]
+fn invalid_tunnel_value_error_has_key_and_remedy() {
+    let cases = [
+        ("peers = 2", "tunnels.b.peers: 2 peers have no addresses; write first_peer"),
+        ("peers = 0", "tunnels.b.peers: 0 peers from 192.0.2.2 on are not a valid range"),
+        ("peers_per_vni = 2", "tunnels.b.peers_per_vni: 2 is not a valid part of 1 peers"),
+        ("first_peer = '::1'", "tunnels.b.first_peer: ::1 and 192.0.2.2 are of different IP"),
+        ("udp_checksum = 'on'", "tunnels.b.udp_checksum: \"on\" does not fit this tunnel; write"),
+    ];
+    for (keys, expected) in cases {
+        let tunnel = "[tunnels.b]\nkind = 'vxlan'\nlocal = '192.0.2.2'\nremote = '192.0.2.1'";
+        let message = refusal(&format!("{tunnel}\n{keys}"));
+        assert!(message.contains(expected), "{keys}: {message}");
+    }
+}
+
+#[test]
 fn invalid_stream_value_error_has_key_and_remedy() {
     let cases = [
         ("vlan = 4095", "streams.up.vlan: 4095 names no VLAN; write a VID from 1 to 4094"),
@@ -111,6 +127,8 @@ fn invalid_stream_value_error_has_key_and_remedy() {
         ("broadcast = 2.0", "streams.up.broadcast: 2 is not a valid share; write a fraction"),
         ("payloads = -1.0", "streams.up.payloads: -1 is not a valid share"),
         ("rate = 0.0", "streams.up.rate: 0 is not a valid rate; write frames per second"),
+        ("inner = \"ip\"", "streams.up.inner: \"ip\" is not a valid protocol; write"),
+        ("also_to = \"a\"", "streams.up.also_to: interface \"a\" has not the same tunnels"),
         ("colour = 1", "streams.up: unknown field `colour`"),
     ];
     for (keys, expected) in cases {

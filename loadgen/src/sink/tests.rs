@@ -3,6 +3,7 @@ use crate::flow::{MacRange, Order};
 use crate::source::Source;
 use crate::template::Patch;
 use crate::tunnel::Kind;
+use crate::vteps::Vteps;
 use bridge_model::types::{MacAddr, VlanId, Vni};
 
 const TAGGED: Tagging = Tagging::Tagged { first: VlanId::MIN, count: 2 };
@@ -14,6 +15,8 @@ fn stream() -> Stream {
         name: "up".to_owned(),
         from: 0,
         to: 1,
+        also_to: None,
+        inners: &[Inner::Raw],
         frame_lens: vec![64],
         sends: TAGGED,
         arrives: Tagging::Untagged,
@@ -28,9 +31,13 @@ fn stream() -> Stream {
 }
 
 fn frame(tagging: Tagging, bytes: usize, sequence: u64) -> Vec<u8> {
+    frame_with(Inner::Raw, tagging, bytes, sequence)
+}
+
+fn frame_with(inner: Inner, tagging: Tagging, bytes: usize, sequence: u64) -> Vec<u8> {
     let probe = Probe { run: 7, stream: 0, lane: 1, data_len: 0, sequence, stamp: 5 };
     let patch = Patch { destination: 2, source: 4, number: tagging.number(1), probe };
-    Template::new(bytes, tagging).to_frame(&patch)
+    Template::new(bytes, tagging, inner).to_frame(&patch)
 }
 
 /// Returns a sink's tally and its counts of corrupt and unrelated frames, after `frames` arrive at their interfaces.
@@ -63,20 +70,65 @@ fn wrong_port_or_vlan_is_not_counted_as_received() {
     assert_eq!(count_frames(&tagged, &[(1, frame(TAGGED, 64, 0)), (1, other)]), (expected, 0, 0));
 }
 
-fn tunnel() -> Tunnel {
-    Tunnel {
-        kind: Kind::Vxlan,
-        ours: [192, 0, 2, 1].into(),
-        theirs: [192, 0, 2, 2].into(),
-        mac: MacAddr::from_u64(0x0200_0000_0001),
-        peer: MacAddr::from_u64(0x0200_0000_0002),
+fn tunnelled(by: Tunnel) -> Tagging {
+    Tagging::Tunnelled { by, first: Vni::new(9).unwrap(), count: 2 }
+}
+
+#[test]
+fn frame_counts_only_at_the_peer_of_its_destination() {
+    let device = Tunnel::example(Kind::Vxlan);
+    let peer = |index: u8| Vteps::one([198, 18, 0, index].into());
+    // The second VNI has the peers 2 and 3. An even MAC is behind the first of them, and a broadcast counts at the
+    // second.
+    let our_vteps = Vteps { count: 4, per_vni: 2, ..peer(0) };
+    let stream =
+        Stream { arrives: tunnelled(Tunnel { our_vteps, ..device.reversed() }), ..stream() };
+    let copies = |destination| {
+        [0, 1, 2, 3].map(|index| {
+            let probe = Probe { run: 7, stream: 0, lane: 1, data_len: 0, sequence: 0, stamp: 5 };
+            let tagging = tunnelled(Tunnel { their_vteps: peer(index), ..device });
+            let patch = Patch { destination, source: 4, number: tagging.number(1), probe };
+            (1, Template::new(60, tagging, Inner::Ipv4).to_frame(&patch))
+        })
+    };
+    let once = Tally { received: 1, ..Tally::default() };
+    assert_eq!(count_frames(&stream, &copies(2)[2..3]), (once, 0, 0));
+    assert_eq!(count_frames(&stream, &copies(2)), (Tally { wrong_peer: 3, ..once }, 0, 0));
+    let flooded = Tally { replicas: 1, wrong_peer: 2, ..once };
+    assert_eq!(count_frames(&stream, &copies(0xffff_ffff_ffff)), (flooded, 0, 0));
+}
+
+#[test]
+fn wrong_udp_checksum_makes_frame_corrupt() {
+    for kind in [Kind::Vxlan, Kind::Vxlan6] {
+        let tagging = tunnelled(Tunnel { has_checksums: true, ..Tunnel::example(kind) });
+        let mut frames =
+            [0, 1].map(|sequence| (1, frame_with(Inner::Ipv6, tagging, 301, sequence)));
+        frames[1].1[kind.headers_len() - 9] ^= 1;
+        let stream = Stream { arrives: tagging.reversed(), ..stream() };
+        assert_eq!(
+            count_frames(&stream, &frames),
+            (Tally { received: 1, ..Tally::default() }, 1, 0)
+        );
     }
 }
 
 #[test]
+fn frames_may_arrive_on_either_uplink() {
+    let first = Tunnel::example(Kind::Vxlan);
+    let second = Tunnel { peer: MacAddr::from_u64(0x0200_0000_0009), ..first };
+    let also_to = Some((2, second.reversed()));
+    let stream = Stream { arrives: tunnelled(first).reversed(), also_to, ..stream() };
+    let frames = [(1, frame(tunnelled(first), 60, 0)), (2, frame(tunnelled(second), 60, 1))];
+    assert_eq!(count_frames(&stream, &frames), (Tally { received: 2, ..Tally::default() }, 0, 0));
+}
+
+#[test]
 fn batch_verification_matches_frame_by_frame() {
-    let vxlan = Tagging::Tunnelled { by: tunnel(), first: Vni::new(9).unwrap(), count: 2 };
-    for (tagging, len) in [(Tagging::Untagged, 60), (TAGGED, 64), (TAGGED, 140), (vxlan, 60)] {
+    let [vxlan, vxlan6] = [Kind::Vxlan, Kind::Vxlan6].map(|kind| tunnelled(Tunnel::example(kind)));
+    for (tagging, len) in
+        [(Tagging::Untagged, 60), (TAGGED, 64), (TAGGED, 140), (vxlan, 60), (vxlan6, 60)]
+    {
         let stream = Stream { arrives: tagging.reversed(), ..stream() };
         let good = [0, 1, 2, 3, 3, 5, 6, 4, 2].map(|sequence| frame(tagging, len, sequence));
         for at in 0..=good[2].len() {
@@ -111,7 +163,7 @@ fn frame_length_is_verified_even_if_payload_is_not_written() {
 #[test]
 fn tunnelled_frame_is_verified_by_vni_and_contents() {
     for kind in [Kind::Vxlan, Kind::Gre] {
-        let by = Tunnel { kind, ..tunnel() };
+        let by = Tunnel::example(kind);
         let wrapped = |first| Tagging::Tunnelled { by, first: Vni::new(first).unwrap(), count: 2 };
         let arrives = wrapped(5000).reversed();
         let tunnelled = Stream { arrives, ..stream() };
@@ -127,12 +179,15 @@ fn tunnelled_frame_is_verified_by_vni_and_contents() {
 
 #[test]
 fn any_changed_byte_makes_frame_corrupt_or_unrecognized() {
-    let whole = frame(Tagging::Untagged, 100, 0);
-    for at in 0..whole.len() {
-        let mut changed = whole.clone();
-        changed[at] ^= 0x10;
-        let (tally, corrupt, foreign) = count_frames(&stream(), &[(1, changed)]);
-        assert_eq!((tally, corrupt + foreign), (Tally::default(), 1), "octet {at}");
+    for inner in [Inner::Raw, Inner::Ipv4, Inner::Ipv6] {
+        let whole = frame_with(inner, Tagging::Untagged, 100, 0);
+        assert_eq!(count_frames(&stream(), &[(1, whole.clone())]).0.received, 1);
+        for at in 0..whole.len() {
+            let mut changed = whole.clone();
+            changed[at] ^= 0x10;
+            let (tally, corrupt, foreign) = count_frames(&stream(), &[(1, changed)]);
+            assert_eq!((tally, corrupt + foreign), (Tally::default(), 1), "{inner:?}, byte {at}");
+        }
     }
 }
 

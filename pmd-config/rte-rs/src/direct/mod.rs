@@ -94,8 +94,9 @@ impl Access {
         }
     }
 
+    /// Prefetches the cache lines of up to the first 128 bytes.
     #[inline(always)]
-    fn fetch(self, bytes: &[u8]) {
+    pub fn fetch(self, bytes: &[u8]) {
         let line = |offset| match self {
             Self::Read => prefetch(bytes.as_ptr().wrapping_add(offset)),
             Self::Write => prefetch_to_write(bytes.as_ptr().wrapping_add(offset)),
