@@ -13,6 +13,7 @@
 //! ```
 
 pub mod capture;
+mod checksum;
 pub mod counters;
 mod events;
 pub mod frame;

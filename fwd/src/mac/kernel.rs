@@ -33,15 +33,20 @@ use super::bucket::{Bucket, LANES};
 #[cfg(all(target_arch = "x86_64", not(loom), not(miri)))]
 pub use super::kernel_x86::{Avx2, Avx512};
 use super::word::IDENTITY;
+use crate::checksum::Sum;
 use crate::sync::Ordering;
 
-/// A bucket search implementation: [`Scalar`], [`Avx2`] or [`Avx512`]. All give the same results.
-pub trait Kernel: Probe + Copy + Send + Sync + std::fmt::Debug + 'static {
+/// The vector code of one instruction set: [`Scalar`], [`Avx2`] or [`Avx512`]. All give the same results.
+pub trait Kernel: Probe + Sum + Copy + Send + Sync + std::fmt::Debug + 'static {
     /// The kernel's name in output and on the command line.
     const NAME: &'static str;
 
     /// Runs `burst` compiled for this kernel's instruction set.
     fn run<B: Burst>(self, burst: B) -> B::Output;
+
+    /// Runs `work` in a function of its own for this instruction set, so that a hot loop has the registers to itself.
+    /// Mark the closure `#[inline(always)]`.
+    fn outlined<T>(self, work: impl FnOnce() -> T) -> T;
 }
 
 /// Work that is compiled once for each kernel.
@@ -160,6 +165,11 @@ impl Kernel for Scalar {
     #[inline]
     fn run<B: Burst>(self, burst: B) -> B::Output {
         burst.run(self)
+    }
+
+    #[inline(never)]
+    fn outlined<T>(self, work: impl FnOnce() -> T) -> T {
+        work()
     }
 }
 

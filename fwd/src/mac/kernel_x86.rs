@@ -30,12 +30,13 @@ const SLOTS: u32 = 0xfe;
 pub struct Avx2(());
 
 impl Avx2 {
-    /// The kernel, if this processor has AVX2, BMI1, BMI2, LZCNT and POPCNT.
+    /// The kernel, if this processor has AVX2, BMI1, BMI2, LZCNT, MOVBE and POPCNT.
     pub fn detect() -> Option<Self> {
         let present = is_x86_feature_detected!("avx2")
             && is_x86_feature_detected!("bmi1")
             && is_x86_feature_detected!("bmi2")
             && is_x86_feature_detected!("lzcnt")
+            && is_x86_feature_detected!("movbe")
             && is_x86_feature_detected!("popcnt");
         present.then_some(Self(()))
     }
@@ -62,12 +63,23 @@ impl Kernel for Avx2 {
 
     #[inline]
     fn run<B: Burst>(self, burst: B) -> B::Output {
-        #[target_feature(enable = "avx2,bmi1,bmi2,lzcnt,popcnt")]
+        #[target_feature(enable = "avx2,bmi1,bmi2,lzcnt,movbe,popcnt")]
         fn run<B: Burst>(kernel: Avx2, burst: B) -> B::Output {
             burst.run(kernel)
         }
         // SAFETY: `self` proves that the processor has these instructions.
         unsafe { run(self, burst) }
+    }
+
+    #[inline]
+    fn outlined<T>(self, work: impl FnOnce() -> T) -> T {
+        #[inline(never)]
+        #[target_feature(enable = "avx2,bmi1,bmi2,lzcnt,movbe,popcnt")]
+        fn outlined<T>(work: impl FnOnce() -> T) -> T {
+            work()
+        }
+        // SAFETY: `self` proves that the processor has these instructions.
+        unsafe { outlined(work) }
     }
 }
 
@@ -114,12 +126,23 @@ impl Kernel for Avx512 {
 
     #[inline]
     fn run<B: Burst>(self, burst: B) -> B::Output {
-        #[target_feature(enable = "avx512f,avx512bw,avx512dq,avx512vl,avx2,bmi1,bmi2,lzcnt,popcnt")]
+        #[target_feature(enable = "avx512f,avx512bw,avx512dq,avx512vl,avx2,bmi1,bmi2,lzcnt,movbe,popcnt")]
         fn run<B: Burst>(kernel: Avx512, burst: B) -> B::Output {
             burst.run(kernel)
         }
         // SAFETY: `self` proves that the processor has these instructions.
         unsafe { run(self, burst) }
+    }
+
+    #[inline]
+    fn outlined<T>(self, work: impl FnOnce() -> T) -> T {
+        #[inline(never)]
+        #[target_feature(enable = "avx512f,avx512bw,avx512dq,avx512vl,avx2,bmi1,bmi2,lzcnt,movbe,popcnt")]
+        fn outlined<T>(work: impl FnOnce() -> T) -> T {
+            work()
+        }
+        // SAFETY: `self` proves that the processor has these instructions.
+        unsafe { outlined(work) }
     }
 }
 
