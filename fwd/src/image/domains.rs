@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use bridge_model::compile::{FidTable, OverLimit, RateLimitTable, Redirect, Tables};
+use bridge_model::compile::{FidTable, OverLimit, RateLimitTable, Tables};
 use bridge_model::topology::MacPolicy;
 use bridge_model::types::{BridgePortId, Fid};
 
@@ -80,9 +80,7 @@ impl Domains {
                 _ => self.append(fid, exits, policer_of)?,
             };
             before = Some((fid, self.fids[at]));
-            let redirects =
-                fid.bridge_ports.iter().any(|bridge_port| bridge_port.redirect != Redirect::Never);
-            self.rules[at] = FidRules { ageing: fid.ageing, limit: fid.mac_limit, redirects };
+            self.rules[at] = FidRules { ageing: fid.ageing, limit: fid.mac_limit };
         }
         set_switchover(&mut self.fids, tables, true);
         Ok(())

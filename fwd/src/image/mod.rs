@@ -238,8 +238,6 @@ pub(crate) struct FidImage {
 struct FidRules {
     ageing: Duration,
     limit: Option<MacLimit>,
-    /// At least one tunnel of the domain accepts frames redirected from other tunnels.
-    redirects: bool,
 }
 
 impl Image {

@@ -42,9 +42,6 @@ impl Image {
                 for (interface, _) in trunks.iter().filter(|(_, of)| *of == Some(port)) {
                     image.set_vlan_class(*interface, standby, class)?;
                 }
-                // The VNI rows do not yet map every host to this Ethernet segment, so workers must check each frame's
-                // mark to avoid sending it back to its source segment.
-                image.underlay.needs_segment_mark = true;
             }
         }
         image.floods = floods.into();

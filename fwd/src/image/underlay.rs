@@ -11,13 +11,12 @@
 
 mod bridges;
 
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
 use bridge_model::compile::{Encapsulation, PeerTable, Tables, UnderlayLinkTable, UnderlayTable};
 use bridge_model::topology::SendsTo;
 use bridge_model::types::{BridgePortId, Fid, InterfaceId, SegmentId, Tpid, UnderlayId, VlanId};
-use wire::ethernet::{HEADER_LEN, TAG_LEN};
 use wire::tunnel::Mark;
 
 use self::bridges::{Bridges, segments};
@@ -25,7 +24,6 @@ use super::build::UnderlayInputs;
 use super::error::dangling;
 use super::groups::GroupsImage;
 use super::lag::Lags;
-use super::peer::is_vxlan_v4;
 use super::rows::Rows;
 use super::{
     BridgePortImage, BridgePortRange, ClassEntry, ClassWord, FidImage, Image, ImageError,
@@ -37,7 +35,6 @@ use crate::underlay::AtomicPeer;
 
 /// The ingress side of the underlay.
 #[derive(Clone, Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "independent flags that select fast paths")]
 pub(crate) struct UnderlayImage {
     /// The underlay links, indexed by [`UnderlayId`].
     links: Box<[LinkImage]>,
@@ -51,18 +48,14 @@ pub(crate) struct UnderlayImage {
     by_v6: Index<u128>,
     vnis: Box<[VniImage]>,
     rows: Rows,
-    /// Whether the Ethernet segment in a frame's mark is still needed after it has selected the bridge port. True if
-    /// local trunks are separate bridge ports in one segment, or if a trunk has failed and only frames without a
-    /// segment are redirected.
-    pub(crate) needs_segment_mark: bool,
+    /// Some bridge clamps the TCP MSS.
+    pub(crate) has_mss_clamp: bool,
     /// Number of segments per row.
     segments: u8,
     /// UDP ports of VXLAN, ascending.
     vxlan_ports: Box<[u16]>,
-    /// Some peer is reached by VXLAN over IPv4.
-    pub(crate) has_vxlan_v4: bool,
-    /// Some peer is reached by GRE.
-    pub(crate) has_gre: bool,
+    /// Whether some peer uses a tunnel format, indexed by "is IPv6" and "is GRE".
+    formats: [[bool; 2]; 2],
     /// Some link is on a LAG.
     pub(crate) has_lag: bool,
     /// Actions for reserved destinations inside tunnels.
@@ -78,8 +71,8 @@ pub(crate) struct LinkImage {
     pub(crate) slot: PortSlot,
     /// The link's MAC.
     pub(crate) mac: u64,
-    /// The link's MAC in wire order, in the upper 48 bits of a little-endian word. If the MAC could be a reserved
-    /// address, this holds a value that matches no frame.
+    /// The link's MAC in wire order, in bits 15 to 62 of a little-endian word. If the MAC could be a reserved address,
+    /// this holds a value that matches no frame.
     pub(crate) raw_mac: u64,
     /// The VLAN, or 0.
     pub(crate) vlan: u16,
@@ -89,20 +82,11 @@ pub(crate) struct LinkImage {
     pub(crate) kernel: Option<usize>,
 }
 
-impl LinkImage {
-    /// Length of the Ethernet header on this link, in bytes.
-    #[inline]
-    pub(crate) const fn header_len(&self) -> usize {
-        if self.vlan == 0 { HEADER_LEN } else { HEADER_LEN + TAG_LEN }
-    }
-}
-
 /// The ingress side of a peer.
 #[derive(Clone, Debug)]
 pub(crate) struct SourceImage {
     pub(crate) state: Arc<AtomicPeer>,
-    /// The local address in wire order, as little-endian words. IPv4 uses only the first word: the address, two zero
-    /// bytes for the source port, and the VXLAN UDP port.
+    /// The local address in wire order, as little-endian words.
     pub(crate) local: [u64; 2],
     /// The counter slot of the peer's frames.
     pub(crate) slot: PortSlot,
@@ -112,10 +96,24 @@ pub(crate) struct SourceImage {
     pub(crate) accepts_zero_checksum: bool,
     /// The peer has a BFD session.
     pub(crate) has_bfd: bool,
-    /// Whether the peer is a Sluice host, so that the segment IDs in its marks are valid.
-    pub(crate) is_host: bool,
+    /// The bits of a received mark that are valid: all from a Sluice host, none from an external VTEP.
+    valid_mark_bits: u8,
     /// For an external VTEP, the mark given to all its frames.
-    pub(crate) mark: Mark,
+    fixed_mark: Mark,
+}
+
+impl SourceImage {
+    /// Whether the peer is a Sluice host.
+    #[inline]
+    pub(crate) const fn is_host(&self) -> bool {
+        self.valid_mark_bits != 0
+    }
+
+    /// Returns the mark of a frame that the peer sent with `received` beside the VNI.
+    #[inline]
+    pub(crate) const fn mark(&self, received: Mark) -> Mark {
+        Mark(received.0 & self.valid_mark_bits | self.fixed_mark.0)
+    }
 }
 
 const _: () = assert!(size_of::<SourceImage>() <= 32, "two to a cache line");
@@ -207,7 +205,7 @@ impl UnderlayImage {
             table.peers.iter().zip(peers).map(|(peer, image)| source(peer, image)).collect();
         let remotes = || table.peers.iter().enumerate();
         let v4 = remotes().filter_map(|(peer, table)| match table.remote {
-            IpAddr::V4(address) => Some((u32::from_le_bytes(address.octets()), peer)),
+            IpAddr::V4(address) => Some((address.to_bits(), peer)),
             IpAddr::V6(_) => None,
         });
         let v6 = remotes().filter_map(|(peer, table)| match table.remote {
@@ -228,6 +226,7 @@ impl UnderlayImage {
                 Some(image) => Arc::clone(&image.underlay.groups),
                 None => Arc::new(GroupsImage::new(&table.groups)),
             };
+        let has_mss_clamp = vnis.iter().any(|vni| vni.clamp_mtu != 0);
         let mut local = table.local.clone();
         local.sort_unstable();
         let mut vxlan_ports = table.vxlan_ports.clone();
@@ -241,12 +240,10 @@ impl UnderlayImage {
             by_v6: Index::new(v6.collect()),
             vnis,
             rows,
-            needs_segment_mark: tables.interfaces.iter().any(|one| one.transit.is_some())
-                || domains.rules.iter().any(|fid| fid.redirects),
+            has_mss_clamp,
             segments,
             vxlan_ports: vxlan_ports.into(),
-            has_vxlan_v4: table.peers.iter().any(is_vxlan_v4),
-            has_gre: table.peers.iter().any(|peer| peer.encapsulation == Encapsulation::Gre),
+            formats: formats(table.peers.iter()),
             has_lag: table.links.iter().any(|link| lags.of(link.interface).is_some()),
             reserved,
             groups,
@@ -260,8 +257,11 @@ impl UnderlayImage {
         lines.push(format!("{count} VNIs, {:?}", self.groups));
         for vni in table.vnis.keys().filter_map(|vni| self.vni(vni.get())) {
             let marks = (0..=segments(table, table.vnis.values())).map(SegmentId).map(Mark::from);
-            let columns = marks
-                .flat_map(|mark| (0..).zip(&self.sources).map(move |peer| self.column(peer, mark)));
+            let columns = marks.flat_map(|mark| {
+                (0..)
+                    .zip(&self.sources)
+                    .map(move |(peer, source)| self.column(peer, source.mark(mark)))
+            });
             let row: Vec<_> = columns.map(|column| self.bridge_port(vni, column)).collect();
             let is_stale = vni.range != image.fid(vni.fid).bridge_ports;
             let rest = VniImage { row: 0, range: BridgePortRange::EMPTY, ..*vni };
@@ -276,11 +276,22 @@ impl UnderlayImage {
         self.links.get(link.index())
     }
 
-    /// Returns the first underlay link on an interface or its LAG.
+    /// Iterates over the underlay links on an interface or its LAG.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
-    pub(crate) fn first_link_on(&self, interface: InterfaceId) -> Option<&LinkImage> {
-        self.by_interface.iter().find(|(on, _)| *on == interface).map(|(_, link)| link)
+    pub(crate) fn links_on(&self, interface: InterfaceId) -> impl Iterator<Item = &LinkImage> {
+        self.by_interface.iter().filter(move |(on, _)| *on == interface).map(|(_, link)| link)
+    }
+
+    /// Whether some peer is reached in this tunnel format.
+    #[inline]
+    pub(crate) const fn has_format(&self, is_v6: bool, is_gre: bool) -> bool {
+        self.formats[is_v6 as usize][is_gre as usize]
+    }
+
+    /// Whether some peer is reached by GRE.
+    pub(crate) const fn has_gre(&self) -> bool {
+        self.has_format(false, true) || self.has_format(true, true)
     }
 
     /// Whether `address` is a local address.
@@ -296,16 +307,16 @@ impl UnderlayImage {
     /// Returns the number and ingress data of the peer with this address.
     pub(crate) fn peer(&self, address: IpAddr) -> Option<(u16, &SourceImage)> {
         match address {
-            IpAddr::V4(address) => self.peer_v4(u32::from_le_bytes(address.octets())),
+            IpAddr::V4(address) => self.peer_v4(address),
             IpAddr::V6(address) => self.peer_v6(address),
         }
     }
 
-    /// Looks up an IPv4 peer. `address` is in wire order, read as a little-endian word.
+    /// Looks up an IPv4 peer.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "in the loop over a burst")]
-    pub(crate) fn peer_v4(&self, address: u32) -> Option<(u16, &SourceImage)> {
-        let peer = self.by_v4.find(address)?;
+    pub(crate) fn peer_v4(&self, address: Ipv4Addr) -> Option<(u16, &SourceImage)> {
+        let peer = self.by_v4.find(address.to_bits())?;
         self.sources.get(usize::from(peer)).map(|source| (peer, source))
     }
 
@@ -353,9 +364,9 @@ impl UnderlayImage {
     /// Returns the column of a bridge's row that holds the bridge port for a frame from this peer with this mark.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "in the loop over a burst")]
-    pub(crate) fn column(&self, (peer, source): (u16, &SourceImage), mark: Mark) -> u16 {
+    pub(crate) fn column(&self, peer: u16, mark: Mark) -> u16 {
         let segment = mark.segment().0;
-        if segment == 0 || segment > self.segments || !source.is_host {
+        if segment == 0 || segment > self.segments {
             return peer;
         }
         #[expect(clippy::cast_possible_truncation, reason = "as `segments` was chosen")]
@@ -398,7 +409,9 @@ const NO_PEER: u16 = u16::MAX;
 
 impl<A: Address> Index<A> {
     fn new(peers: Vec<(A, usize)>) -> Self {
-        let mut table = vec![(A::default(), NO_PEER); slot_count(peers.len())].into_boxed_slice();
+        // At most a quarter full: among interleaved peers, each collision is a mispredicted branch.
+        let mut table =
+            vec![(A::default(), NO_PEER); slot_count(2 * peers.len())].into_boxed_slice();
         for (address, peer) in peers {
             let mut at = first_slot(address.fold(), table.len());
             while table[at].1 != NO_PEER {
@@ -409,14 +422,15 @@ impl<A: Address> Index<A> {
         Self { slots: table }
     }
 
+    /// Returns the peer's number. The all-zero address may give [`NO_PEER`], which is no peer's number.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "in the loop over a burst")]
     fn find(&self, address: A) -> Option<u16> {
         let mut at = first_slot(address.fold(), self.slots.len());
         loop {
             match self.slots.get(at)? {
-                (_, NO_PEER) => return None,
                 (key, peer) if *key == address => return Some(*peer),
+                (_, NO_PEER) => return None,
                 _ => at = (at + 1) & (self.slots.len() - 1),
             }
         }
@@ -473,10 +487,19 @@ fn link_image(
         }
     };
     let mac = link.mac.to_u64();
-    // The lower 16 bits of a real `raw_mac` are always 0, so the value 1 matches no frame.
-    let raw_mac = if is_reserved(mac) { 1 } else { mac.swap_bytes() & !0xffff };
+    // The lower 15 bits of a real `raw_mac` are always 0, so the value 1 matches no frame.
+    let raw_mac = if is_reserved(mac) { 1 } else { (mac.swap_bytes() & !0xffff) >> 1 };
     let vlan = link.vlan.map_or(0, VlanId::get);
     Ok(LinkImage { id, slot, mac, raw_mac, vlan, egress: add(out), kernel })
+}
+
+fn formats<'p>(peers: impl Iterator<Item = &'p PeerTable>) -> [[bool; 2]; 2] {
+    let mut formats = [[false; 2]; 2];
+    for peer in peers {
+        let is_gre = peer.encapsulation == Encapsulation::Gre;
+        formats[usize::from(peer.remote.is_ipv6())][usize::from(is_gre)] = true;
+    }
+    formats
 }
 
 fn source(peer: &PeerTable, image: &PeerImage) -> SourceImage {
@@ -486,15 +509,11 @@ fn source(peer: &PeerTable, image: &PeerImage) -> SourceImage {
         }
         Encapsulation::Gre => (0, true),
     };
+    let is_flooded = !peer.is_host && peer.sends_to == SendsTo::All;
     SourceImage {
         state: Arc::clone(&image.state),
         local: match peer.local {
-            IpAddr::V4(local) => {
-                let address = u64::from(u32::from_le_bytes(local.octets()));
-                // For a GRE peer, set a bit in the two zero bytes, so that UDP port 0 never matches as VXLAN.
-                let no_vxlan = if vxlan_port == 0 { 1 << 32 } else { 0 };
-                [address | no_vxlan | u64::from(vxlan_port.swap_bytes()) << 48, 0]
-            }
+            IpAddr::V4(local) => [u32::from_le_bytes(local.octets()).into(), 0],
             IpAddr::V6(local) => {
                 let [high, low] = [local.to_bits() >> 64, local.to_bits()];
                 #[expect(clippy::cast_possible_truncation, reason = "both halves")]
@@ -505,7 +524,7 @@ fn source(peer: &PeerTable, image: &PeerImage) -> SourceImage {
         vxlan_port,
         accepts_zero_checksum,
         has_bfd: peer.bfd.is_some(),
-        is_host: peer.is_host,
-        mark: if peer.sends_to == SendsTo::All { Mark::NONE.flooded() } else { Mark::NONE },
+        valid_mark_bits: if peer.is_host { u8::MAX } else { 0 },
+        fixed_mark: if is_flooded { Mark::NONE.flooded() } else { Mark::NONE },
     }
 }

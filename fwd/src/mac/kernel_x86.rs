@@ -126,7 +126,9 @@ impl Kernel for Avx512 {
 
     #[inline]
     fn run<B: Burst>(self, burst: B) -> B::Output {
-        #[target_feature(enable = "avx512f,avx512bw,avx512dq,avx512vl,avx2,bmi1,bmi2,lzcnt,movbe,popcnt")]
+        #[target_feature(
+            enable = "avx512f,avx512bw,avx512dq,avx512vl,avx2,bmi1,bmi2,lzcnt,movbe,popcnt"
+        )]
         fn run<B: Burst>(kernel: Avx512, burst: B) -> B::Output {
             burst.run(kernel)
         }
@@ -137,7 +139,9 @@ impl Kernel for Avx512 {
     #[inline]
     fn outlined<T>(self, work: impl FnOnce() -> T) -> T {
         #[inline(never)]
-        #[target_feature(enable = "avx512f,avx512bw,avx512dq,avx512vl,avx2,bmi1,bmi2,lzcnt,movbe,popcnt")]
+        #[target_feature(
+            enable = "avx512f,avx512bw,avx512dq,avx512vl,avx2,bmi1,bmi2,lzcnt,movbe,popcnt"
+        )]
         fn outlined<T>(work: impl FnOnce() -> T) -> T {
             work()
         }

@@ -45,7 +45,7 @@ impl<I: Io> Burst for BurstJob<'_, I> {
         let ports = [interface.untagged_port, interface.tagged_port];
         let ingress = Ingress { interface: id, ports, now };
 
-        let class = classify(image, interface, frames, scratch, egress, &ingress);
+        let class = classify(kernel, (image, interface), frames, scratch, egress, &ingress);
         if !scratch.punted.is_empty() {
             PuntStage { punt, egress, io, interface, ingress }.run(scratch, frames);
             if frames.is_empty() {
@@ -124,9 +124,9 @@ impl<I: Io> Burst for BurstJob<'_, I> {
 /// Stage 1. Returns the class if all frames share one.
 #[inline(always)]
 #[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
-fn classify<F: Frame>(
-    image: &Image,
-    interface: &InterfaceImage,
+fn classify<K: Kernel, F: Frame>(
+    kernel: K,
+    (image, interface): (&Image, &InterfaceImage),
     frames: &mut FrameBurst<F>,
     scratch: &mut Scratch,
     egress: &mut Egress<F>,
@@ -134,7 +134,7 @@ fn classify<F: Frame>(
 ) -> Option<ClassEntry> {
     fill(&mut scratch.actions, frames.len(), Action::FLOOD);
     if interface.has_underlay {
-        decap::classify(image, interface, frames, scratch, egress, ingress)
+        decap::classify(kernel, (image, interface), frames, scratch, egress, ingress)
     } else {
         parse::classify(image, interface, frames, scratch, &mut egress.counters)
     }

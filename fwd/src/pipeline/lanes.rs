@@ -111,6 +111,11 @@ impl Lanes {
     }
 
     #[inline(always)]
+    pub(super) const fn remove(&mut self, index: usize) {
+        self.0 &= !(1 << index);
+    }
+
+    #[inline(always)]
     pub(super) const fn contains(self, index: usize) -> bool {
         self.0 >> index & 1 != 0
     }

@@ -1,75 +1,48 @@
 //! Stage 1 on an underlay interface: decapsulates tunnel packets in place. The inner frames keep their positions in the
 //! burst, and later stages treat them like any other frame.
 
-mod fast_path;
+mod bulk;
+mod outer;
 mod reassembly;
 mod slow_path;
-mod vxlan_burst;
 
 use bridge_model::catalog::reason::{DropReason, PuntReason};
-use bridge_model::compile::TUNNEL_GROUP;
 use bridge_model::types::UnderlayId;
 use wire::ethernet::{ADDRESSES_LEN, MIN_FRAME_LEN, TAG_LEN};
 use wire::inner::inherit_ecn;
 
 use super::egress::{Egress, Ingress, Origin};
 use super::encap::clamp_mss;
-use super::lanes::{Lanes, for_lanes};
-use super::parse::{
-    Admission, HEAD, Head, RxMeta, Selector, admit, admit_slow, classify_one, count_received,
-    load_le64,
-};
+use super::lanes::Lanes;
+use super::parse::{Admission, RxMeta, admit, admit_slow, classify_one, count_received};
 use super::scratch::{Action, Punted, Scratch};
 use crate::events::ProtocolEvent;
-use crate::frame::{BURST, Frame, Io};
-use crate::image::{ClassEntry, Image, InterfaceImage, LinkImage, NO_TPID, UnderlayImage};
+use crate::frame::{Frame, Io};
+use crate::image::{ClassEntry, Image, InterfaceImage, LinkImage};
+use crate::mac::Kernel;
 
-use fast_path::{DecapInfo, parse_outer};
-pub(super) use fast_path::{VXLAN_V4, be16};
 pub(super) use reassembly::Reassembly;
 pub(crate) use reassembly::{begins_packet, reassembled, tunnel_fragment};
 pub(crate) use slow_path::{Received, Tunnelled, admit_inner, receive};
 
 /// Classifies each frame and counts it for its port. Returns the class if all frames share one.
-///
-/// The peer lookup, inner header parsing and VNI lookup are separate loops, so that each fits in registers.
 #[inline(always)]
 #[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
-pub(super) fn classify<F: Frame>(
-    image: &Image,
-    interface: &InterfaceImage,
+pub(super) fn classify<K: Kernel, F: Frame>(
+    kernel: K,
+    (image, interface): (&Image, &InterfaceImage),
     frames: &mut [F],
     scratch: &mut Scratch,
     egress: &mut Egress<F>,
     ingress: &Ingress,
 ) -> Option<ClassEntry> {
-    let underlay = &image.underlay;
-    let mut decap_info = [DecapInfo::NONE; BURST];
-    let link = underlay.first_link_on(ingress.interface);
-    if let Some(link) = link.filter(|link| is_classified_to(interface, link))
-        && !vxlan_burst::parse_burst(underlay, link, frames, scratch, &mut decap_info)
-    {
-        parse_other_tunnels(underlay, link, frames, scratch, &mut decap_info);
+    let mut waiting = Lanes::all(frames.len());
+    for link in image.underlay.links_on(ingress.interface) {
+        if is_classified_to(interface, link) {
+            waiting = bulk::decap_burst(kernel, (image, link), frames, scratch, waiting);
+        }
     }
-    for_lanes(
-        frames.len(),
-        #[inline(always)]
-        |index| {
-            let decap_info = &mut decap_info[index];
-            let inner = Head::read([scratch.words[0][index], scratch.words[1][index]], 0, NO_TPID);
-            scratch.source_macs[index] = inner.src;
-            scratch.destination_macs[index] = inner.dst;
-            scratch.rx_metas[index] =
-                RxMeta::from_tag(scratch.lens[index], None).for_port(decap_info.slot());
-            let class =
-                ClassEntry { group: TUNNEL_GROUP, mark: decap_info.mark(), ..ClassEntry::NONE };
-            scratch.classes.0[1][index] = class.wide().0[1];
-            *decap_info =
-                if inner.selector == Selector::UNTAGGED { *decap_info } else { DecapInfo::NONE };
-        },
-    );
-    let mut missed = decap_burst(underlay, frames, &decap_info, &mut scratch.classes.0[0]);
-    while let Some(index) = missed.pop()
+    while let Some(index) = waiting.pop()
         && let Some(frame) = frames.get_mut(index)
     {
         classify_other(image, interface, frame, scratch, index, (egress, ingress));
@@ -79,6 +52,7 @@ pub(super) fn classify<F: Frame>(
 }
 
 /// Whether the interface classifies the link's VLAN (TPID 0x8100) to the link.
+#[inline]
 fn is_classified_to(interface: &InterfaceImage, link: &LinkImage) -> bool {
     let class = match link.vlan {
         0 => &interface.untagged,
@@ -86,69 +60,6 @@ fn is_classified_to(interface: &InterfaceImage, link: &LinkImage) -> bool {
         _ => return false,
     };
     class.word.as_underlay() == Some(link.id)
-}
-
-/// Parses the outer headers of packets that the VXLAN/IPv4 burst path skipped, and gathers the first words of their
-/// inner frames.
-#[inline(never)]
-fn parse_other_tunnels<F: Frame>(
-    underlay: &UnderlayImage,
-    link: &LinkImage,
-    frames: &[F],
-    scratch: &mut Scratch,
-    decap_info: &mut [DecapInfo; BURST],
-) {
-    for (index, (frame, decap_info)) in frames.iter().zip(decap_info).enumerate() {
-        if *decap_info == DecapInfo::NONE
-            && frame.is_contiguous()
-            && let Some(from) = parse_outer(underlay, link, frame)
-            && let Some(inner) = frame.bytes().get(from.start()..from.start() + HEAD)
-        {
-            *decap_info = from;
-            (scratch.words[0][index], scratch.words[1][index]) =
-                (load_le64(inner, 0), load_le64(inner, 8));
-        }
-    }
-}
-
-/// Decapsulates the frames whose peer belongs to their bridge, and stores the first word of their classes. Returns the
-/// other frames.
-#[inline(never)]
-fn decap_burst<F: Frame>(
-    underlay: &UnderlayImage,
-    frames: &mut [F],
-    decap_info: &[DecapInfo; BURST],
-    classes: &mut [u64; BURST],
-) -> Lanes {
-    let (mut missed, mut unfinished) = (Lanes::NONE, Lanes::NONE);
-    for (index, ((frame, decap_info), class)) in
-        frames.iter_mut().zip(decap_info).zip(classes).enumerate()
-    {
-        if let Some(vni) = underlay.vni_if_up(decap_info.vni())
-            && let Some(bridge_port) = underlay.bridge_port(vni, decap_info.column())
-        {
-            *class = vni.class(bridge_port).wide().0[0];
-            if vni.clamp_mtu != 0 {
-                std::hint::cold_path();
-                unfinished.insert(index);
-            }
-            frame.trim_front(decap_info.start());
-            if frame.pkt_len() < MIN_FRAME_LEN {
-                std::hint::cold_path();
-                unfinished.insert(index);
-            }
-        } else {
-            std::hint::cold_path();
-            missed.insert(index);
-        }
-    }
-    // Pad and clamp in a separate loop, because a call in the loop above would cause register spills.
-    while let Some(index) = unfinished.pop()
-        && let Some(frame) = frames.get_mut(index)
-    {
-        pad_and_clamp(frame, underlay.vni(decap_info[index].vni()).map_or(0, |vni| vni.clamp_mtu));
-    }
-    missed
 }
 
 /// Classifies a frame that the tunnel fast path skipped, usually one from a trunk on the same interface.

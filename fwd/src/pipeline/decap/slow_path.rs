@@ -1,7 +1,7 @@
 //! The slow path for frames on an underlay link (rules U1 to U11): tunnel packets, protocol packets, and packets for
 //! other destinations.
 //!
-//! This path covers every case and favours readability. Common packets take the fast path in [`super::fast_path`], and
+//! This path covers every case and favours readability. Common packets take the fast path in [`super::bulk`], and
 //! tests check that the two agree.
 
 use std::net::IpAddr;
@@ -148,7 +148,7 @@ fn classify_packet(
             }
         }
         // U9: GRE.
-        PROTOCOL_GRE if underlay.has_gre => validate_gre(underlay, &packet, start)
+        PROTOCOL_GRE if underlay.has_gre() => validate_gre(underlay, &packet, start)
             .and_then(|inner| check_anycast(image, &packet, inner)),
         _ => to_kernel(DropReason::TunnelUnexpected),
     };
@@ -207,7 +207,7 @@ fn link_protocol(packet: &Packet<'_>) -> Option<PuntReason> {
 /// host has joined.
 fn is_vtep_to_group(underlay: &UnderlayImage, link: &LinkImage, from: IpAddr, to: IpAddr) -> bool {
     underlay.groups.is_joined(link.id, to)
-        && underlay.peer(from).is_some_and(|(_, peer)| !peer.is_host)
+        && underlay.peer(from).is_some_and(|(_, peer)| !peer.is_host())
 }
 
 /// G4 and G5: classifies a packet to a group MAC. An error gives the reason why it is not for this host.
@@ -226,7 +226,7 @@ fn receive_multicast(
     let group = underlay.groups.by_vni(vni).filter(|(_, group)| *group == packet.destination);
     let Some((joined_on, _)) = group else {
         let sender = lookup_peer(underlay, packet.source, datagram.destination).ok();
-        let sender = sender.filter(|(_, source)| !source.is_host).zip(underlay.vni(vni));
+        let sender = sender.filter(|(_, source)| !source.is_host()).zip(underlay.vni(vni));
         let is_missed =
             sender.is_some_and(|((peer, _), vni)| underlay.bridge_port(vni, peer).is_some());
         return Err(if is_missed { DropReason::GroupUnknown } else { DropReason::NotForUs });
@@ -284,7 +284,7 @@ fn validate_gre(
     let inner = inner.map_err(|_| DropReason::TunnelBadChecksum)?;
     let end = start + packet.payload.len();
     // Only a host may set a mark beside the VNI.
-    if inner.mark != Mark::NONE && !from.1.is_host {
+    if inner.mark != Mark::NONE && !from.1.is_host() {
         return Err(DropReason::VniUnknown);
     }
     resolve_bridge(underlay, from, &inner, packet.ecn, (end - inner.frame.len(), end))
@@ -317,10 +317,9 @@ fn resolve_bridge(
     if !vni.is_up() {
         return Err(DropReason::AdminDown);
     }
-    let peer = from.0;
-    let bridge_port = underlay.bridge_port(vni, underlay.column(from, inner.mark));
+    let (peer, mark) = (from.0, from.1.mark(inner.mark));
+    let bridge_port = underlay.bridge_port(vni, underlay.column(peer, mark));
     let bridge_port = bridge_port.ok_or(DropReason::VtepUnknown)?;
-    let mark = if from.1.is_host { inner.mark } else { from.1.mark };
     let class = ClassEntry { mark, ..vni.class(bridge_port) };
     Ok(Tunnelled { peer, vni: *vni, class, start, end, ecn })
 }

@@ -14,13 +14,13 @@ use super::headers::Flow;
 use crate::counters::{PortSlot, TxMeta};
 use crate::frame::Frame;
 use crate::image::{Format, Image, PathImage, PeerImage};
-use crate::pipeline::decap::{VXLAN_V4, be16};
 use crate::pipeline::egress::len_u16;
 use crate::pipeline::lanes::{Lanes, all_equal, for_lanes};
 use crate::pipeline::parse::load_le64;
 use crate::pipeline::rewrite::with_flows;
 use crate::pipeline::scratch::Scratch;
 
+const VXLAN_V4: usize = IPV4_HEADER_LEN + 16;
 const UNTAGGED: usize = Format::VxlanV4.header_len();
 const TAGGED: usize = Format::VxlanV4Tagged.header_len();
 
@@ -92,7 +92,7 @@ fn encap_vxlan_v4<F: Frame, const POP: usize>(
             let port = source_port((scratch.flows[index] & 0xffff) as u16);
             let key = scratch.bridge_port(index).vxlan_word(scratch.class(index));
             let [lengths, udp, vxlan, ..] = &mut scratch.words;
-            lengths[index] = be16(packet);
+            lengths[index] = packet.swap_bytes() >> 48;
             udp[index] = (u64::from(port) << 48 | (datagram & 0xffff) << 16).swap_bytes();
             vxlan[index] = key;
         },

@@ -18,7 +18,7 @@ use crate::image::{BridgePortImage, Image};
 pub(super) use bulk::encap_burst;
 pub(crate) use fragment::Fragmenter;
 pub(super) use fragment::PACKETS_PER_SECOND;
-pub(super) use headers::{Flow, fold, native_sum};
+pub(super) use headers::Flow;
 use headers::{ResolvedPath, encapsulate, layer3_mtu, padded_len};
 pub(super) use mss_clamp::clamp_mss;
 
