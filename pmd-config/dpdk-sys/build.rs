@@ -90,11 +90,11 @@ fn find_dpdk() -> pkg_config::Library {
         dpdk.version,
         RELEASES.join(", ")
     );
-    // Rebuild when a distribution upgrade replaces the installed DPDK release.
+    // Rebuild when an upgrade replaces DPDK. A package's files keep the time of its build, which may precede ours, so
+    // only their folder shows the change.
     for path in &dpdk.include_paths {
-        let configuration = path.join("rte_build_config.h");
-        if configuration.exists() {
-            println!("cargo::rerun-if-changed={}", configuration.display());
+        if path.join("rte_build_config.h").exists() {
+            println!("cargo::rerun-if-changed={}", path.display());
         }
     }
     println!("cargo::rerun-if-env-changed=PKG_CONFIG_PATH");
