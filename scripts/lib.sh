@@ -122,6 +122,18 @@ build_binaries() { build_targets --bin sluiced --bin sluice --bin sluice-witness
 
 build_benchmarks() { build_binaries --bin sluice-perf --bin sluice-loadgen; }
 
+# Builds a release from the git history into $SLUICE_TARGET/release-RELEASE/target: build_old_release RELEASE COMMIT PROFILE.
+build_old_release() {
+    local release=$1 commit=$2 folder=$SLUICE_TARGET/release-$1
+    git cat-file -e "$commit^{commit}" 2>/dev/null ||
+        die "release $release (commit $commit) is not in this checkout: fetch the whole history, or set SLUICE_OLD_RELEASE"
+    mkdir -p "$folder/source"
+    git archive "$commit" | tar -x -C "$folder/source"
+    note "building release $release in $folder"
+    (cd "$folder/source" && CARGO_TARGET_DIR=$folder/target \
+        cargo build --locked --profile "$3" -p daemon -p cli -p cluster --bins 2>&1 | progress >&2)
+}
+
 # Runs cargo for the tests, with debug assertions. It shares the demo's dependencies; its programs go to target/tests.
 cargo_for_tests() { CARGO_BUILD_BUILD_DIR=$SLUICE_TARGET CARGO_TARGET_DIR=$SLUICE_TARGET/tests cargo "$@"; }
 TEST_SETTINGS=(--config "$SLUICE_ROOT/.cargo/tests.toml" --workspace --locked)

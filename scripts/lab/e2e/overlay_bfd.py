@@ -4,6 +4,7 @@ import time
 
 from ..foreign import Frr
 from ..netns import PATIENCE, wait_until
+from ..usage import measure
 from .overlay import Overlay
 
 # The detection time outlasts a stall of the machine.
@@ -32,6 +33,17 @@ def _copies(net, source, wanted):
     return {name for name, count in seen().items() if count}
 
 
+def _check_rest(report, gateway):
+    """A thread that polls wakes about 1000 times a second or more."""
+    wakeups = {}
+
+    def is_at_rest():
+        wakeups.update(measure([[gateway.daemon.pid]], 0.3)[0].wakeups)
+        return max(wakeups["sluice-work-0"], wakeups["sluice-proto"]) < 400
+    report.check("between BFD packets, neither the worker nor the protocol thread polls",
+                 wait_until(is_at_rest, PATIENCE), wakeups)
+
+
 def _hosts(report):
     """A host is killed: without it at once; it returns: with it again."""
     report.title("A host that dies and comes back")
@@ -49,6 +61,7 @@ def _hosts(report):
                      gateway.wait_mac(vm4.mac, "@cn-3") is not None)
         report.check("before: a broadcast goes to both other hosts",
                      _copies(net, "vm1", {"cn-2", "cn-3"}) == {"cn-2", "cn-3"})
+        _check_rest(report, gateway)
         victim.kill()
         began = time.monotonic()
         down = gateway.wait_peers("cn-3", state="STATE_DOWN", seconds=PATIENCE)
