@@ -208,8 +208,8 @@ impl Scene {
             frames.push(Frames::on_uplink(&setup, link.mac)?);
         }
         let mut sink = Sink::new(BATCH);
-        // A burst can return in parts: one for each interface, and one of dropped frames.
-        sink.pool.resize_with(4 * BATCH, FrameBurst::new);
+        // Bursts return in parts, down to single frames while unknown MACs are flooded.
+        sink.pool.resize_with(2 * BATCH * BURST, FrameBurst::new);
         let mut scene = Self {
             setup,
             rig,
