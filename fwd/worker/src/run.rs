@@ -302,3 +302,6 @@ impl Loop {
 
 /// One `tx_burst` call must be able to take a whole TX buffer.
 const _: () = assert!(BURST <= rte_rs::BURST);
+
+#[cfg(test)]
+mod tests;
