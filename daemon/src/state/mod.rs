@@ -253,8 +253,8 @@ impl Learning {
 pub struct HostFacts {
     /// The name of this host in the site.
     pub name: Name,
-    /// The database of a zone with `controlPlane: ovsdb`.
-    pub ovsdb: pmd_config::node::OvsdbRemote,
+    /// The database servers of a zone with `controlPlane: ovsdb`.
+    pub ovsdb: Vec<pmd_config::node::OvsdbRemote>,
     /// The folder of FRR's sockets.
     pub frr_run_dir: std::path::PathBuf,
     /// Path of the node file.

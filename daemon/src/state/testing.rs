@@ -62,7 +62,7 @@ pub(crate) fn shared(text: &str, interfaces: &[&str]) -> Shared {
     worker.set_running(Epoch(1), Revision(1));
     let host = HostFacts {
         name,
-        ovsdb: pmd_config::node::OvsdbRemote::default(),
+        ovsdb: vec![pmd_config::node::OvsdbRemote::default()],
         frr_run_dir: "/run/frr".into(),
         node_file: "sluice.toml".to_owned(),
         site_file: "site.yaml".to_owned(),

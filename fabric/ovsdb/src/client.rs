@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bridge_model::text::Quoted;
 use fabric::{Health, Site, Update};
 
+use crate::cluster::Cluster;
 use crate::framing::Framer;
 use crate::heartbeat::Heartbeat;
 use crate::message::{self, Message, Tables};
@@ -18,6 +19,8 @@ pub(crate) const PROBE_SECONDS: u32 = 5;
 /// Seconds of silence after which the connection is dropped. The server has one thread, which a large transaction
 /// occupies for seconds.
 pub(crate) const DEAD_SECONDS: u32 = 30;
+/// The same if there is another server to try, which has to happen before the controller counts as lost.
+const DEAD_SECONDS_IN_LIST: u32 = 10;
 /// The only supported UDP port, since the schema has no column for it.
 const VXLAN_PORT: u16 = 4789;
 const NO_ANSWER: &str = "ovn-controller-vtep does not answer; start it, and check that it reaches \
@@ -38,6 +41,10 @@ pub struct Output {
 #[derive(Debug)]
 pub struct Client {
     database: String,
+    /// The last error of each server since one has worked.
+    failures: BTreeMap<String, String>,
+    dead_seconds: u32,
+    cluster: Cluster,
     site: Site,
     connection: Connection,
     networks: Networks,
@@ -68,6 +75,9 @@ impl Client {
     pub fn new(database: String, site: Site) -> Self {
         Self {
             database,
+            failures: BTreeMap::new(),
+            dead_seconds: DEAD_SECONDS,
+            cluster: Cluster::default(),
             site,
             connection: Connection::default(),
             networks: Networks::default(),
@@ -85,8 +95,15 @@ impl Client {
         std::mem::take(&mut self.output)
     }
 
+    /// Names the server of the next connection, if the database has several.
+    pub fn select_server(&mut self, database: String) {
+        (self.database, self.dead_seconds) = (database, DEAD_SECONDS_IN_LIST);
+    }
+
     /// Starts monitoring the database on a newly opened connection.
     pub fn connected(&mut self) {
+        // The replies come in order, so an unfit server is refused before its data is used.
+        self.send(&message::monitor_server());
         self.send(&message::monitor());
     }
 
@@ -98,6 +115,8 @@ impl Client {
         self.networks.hold();
         self.heartbeat.disconnected();
         let text = format!("the database at {} {error}", self.database);
+        self.failures.insert(self.database.clone(), text);
+        let text = self.failures.values().map(String::as_str).collect::<Vec<_>>().join("; ");
         self.set_health(match self.health {
             Some(Health::Up | Health::Stale(_)) => Health::Stale(text),
             Some(Health::Down(_)) | None => Health::Down(text),
@@ -119,6 +138,7 @@ impl Client {
             match Message::parse(&message)? {
                 Message::Snapshot(tables) => self.load(tables)?,
                 Message::Update(tables) => self.update(tables)?,
+                Message::Server(tables) => self.cluster.check(tables)?,
                 Message::Transacted { failure } => {
                     // The server sends a transaction's updates before its reply (ovsdb-server(7), 4.1.5).
                     self.connection.is_writing = false;
@@ -154,7 +174,7 @@ impl Client {
         self.connection.silent_seconds += 1;
         match self.connection.silent_seconds {
             PROBE_SECONDS => self.send(&message::echo()),
-            DEAD_SECONDS.. => return Err(Error::Silent),
+            seconds if seconds >= self.dead_seconds => return Err(Error::Silent),
             _ => {}
         }
         self.connection.needs_plan |= self.connection.failure.is_some();
@@ -165,6 +185,7 @@ impl Client {
 
     fn load(&mut self, tables: Tables) -> Result<(), Error> {
         self.connection.replica.insert(Replica::default()).apply(tables)?;
+        self.failures.clear();
         self.networks.hold();
         self.assign();
         if !std::mem::replace(&mut self.is_synced, true) {

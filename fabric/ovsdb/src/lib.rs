@@ -5,9 +5,11 @@
 //! I/O or a clock, and [`run`] connects it to a socket.
 //!
 //! Local MACs are not written. OVN then sends to every gateway of a network, so a fail-over does not wait for it.
+//! An OVN that reads them would keep those of a dead gateway for ever, and send their frames only there.
 
 mod bindings;
 mod client;
+mod cluster;
 mod error;
 mod framing;
 mod heartbeat;
@@ -18,7 +20,9 @@ mod socket;
 mod southbound;
 #[cfg(test)]
 mod tests;
+mod tls;
 
 pub use client::{Client, Output};
 pub use error::Error;
 pub use socket::{Remote, run};
+pub use tls::Keys;

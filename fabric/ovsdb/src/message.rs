@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::Error;
 
-const DATABASE: &str = "hardware_vtep";
+pub(crate) const DATABASE: &str = "hardware_vtep";
 
 /// Builds a request with the method as its ID, since at most one per method is outstanding.
 fn request(method: &str, params: &Value) -> Value {
@@ -28,6 +28,12 @@ pub(crate) fn monitor() -> Value {
         "Mcast_Macs_Remote": {"columns": ["logical_switch", "locator_set"]},
     });
     request("monitor", &json!([DATABASE, null, tables]))
+}
+
+/// Builds the request to monitor the server's state in its cluster.
+pub(crate) fn monitor_server() -> Value {
+    let tables = json!({"Database": {"columns": ["name", "connected", "cid", "index"]}});
+    json!({"id": "server", "method": "monitor", "params": ["_Server", "server", tables]})
 }
 
 pub(crate) fn transact(operations: Vec<Value>) -> Value {
@@ -50,6 +56,8 @@ pub(crate) enum Message {
     Snapshot(Tables),
     /// The rows that a transaction has changed.
     Update(Tables),
+    /// The first or a changed state of the server.
+    Server(ServerTables),
     /// The reply to a transaction of this client.
     Transacted {
         failure: Option<String>,
@@ -104,11 +112,19 @@ impl Message {
             [id, params, result].map(|raw| raw.map_or("null", RawValue::get));
         Ok(match (method.as_deref(), id, error.and_then(Failure::text)) {
             (Some("update"), ..) => {
-                Self::Update(serde_json::from_str::<(IgnoredAny, _)>(params)?.1)
+                // Look only at the monitor's ID, since the tables may be large.
+                let first = params.trim_start_matches('[').trim_start();
+                if first.starts_with(r#""server""#) {
+                    Self::Server(serde_json::from_str::<(IgnoredAny, _)>(params)?.1)
+                } else {
+                    Self::Update(serde_json::from_str::<(IgnoredAny, _)>(params)?.1)
+                }
             }
             (Some("echo"), ..) => {
                 Self::Echo { reply: format!(r#"{{"id":{id},"result":{params},"error":null}}"#) }
             }
+            // A server without the `_Server` database replies with an error, and is not clustered.
+            (None, r#""server""#, None) => Self::Server(serde_json::from_str(result)?),
             (None, r#""monitor""#, None) => Self::Snapshot(serde_json::from_str(result)?),
             (None, r#""monitor""#, Some(failure)) => return Err(Error::NoDatabase(failure)),
             (None, r#""transact""#, None) => Self::Transacted { failure: first_failure(result)? },
@@ -147,6 +163,21 @@ pub(crate) struct Tables {
     pub unicast: Rows<Unicast>,
     #[serde(rename = "Mcast_Macs_Remote")]
     pub multicast: Rows<Multicast>,
+}
+
+/// The `<table-updates>` of the `_Server` database.
+#[derive(Debug, Deserialize)]
+pub(crate) struct ServerTables {
+    #[serde(rename = "Database", default)]
+    pub databases: Rows<Database>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct Database {
+    pub name: String,
+    pub connected: bool,
+    pub cid: Set<Reference>,
+    pub index: Set<u64>,
 }
 
 pub(crate) type Rows<T> = BTreeMap<Uuid, RowUpdate<T>>;

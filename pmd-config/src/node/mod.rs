@@ -81,8 +81,8 @@ pub struct NodeFile {
     pub api: Option<SocketAddr>,
     /// Listen address for Prometheus; `None` disables it.
     pub metrics: Option<SocketAddr>,
-    /// The database of a tunnel zone with `controlPlane: ovsdb`.
-    pub ovsdb: OvsdbRemote,
+    /// The database servers of a tunnel zone with `controlPlane: ovsdb`; at least one.
+    pub ovsdb: Vec<OvsdbRemote>,
     /// The resources that interfaces added through the API may use.
     pub allow: Allow,
     /// The folder of FRR's sockets, for a tunnel zone with `controlPlane: evpn`.
@@ -231,7 +231,7 @@ fn read(source: &str, top: &Fields<'_, '_>) -> NodeFile {
         listen
     });
     let metrics = read_metrics(top, cluster.as_ref(), api);
-    let ovsdb = ovsdb::read(top).unwrap_or_default();
+    let ovsdb = ovsdb::read(top).unwrap_or_else(|| vec![OvsdbRemote::default()]);
     let allow = allow::read(top);
     let frr_run_dir = read_evpn(top);
     let interfaces = read_interfaces(top, &mut claims);

@@ -7,13 +7,18 @@ use bridge_model::text::Quoted;
 
 use super::reader::{Fields, MAX_SOCKET_PATH};
 
-/// Address of the `hardware_vtep` database.
+const SCHEMES: [&str; 3] = ["unix:", "tcp:", "ssl:"];
+const KEY_FILES: [&str; 3] = ["private_key", "certificate", "ca_cert"];
+
+/// Address of a server of the `hardware_vtep` database.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OvsdbRemote {
     /// A Unix socket, written `unix:PATH`.
     Unix(PathBuf),
     /// A TCP socket, written `tcp:ADDRESS:PORT`.
     Tcp(SocketAddr),
+    /// TLS, written `ssl:ADDRESS:PORT`, with the files of the private key, the certificate and the CA's certificate.
+    Ssl(SocketAddr, [PathBuf; 3]),
 }
 
 impl Default for OvsdbRemote {
@@ -22,26 +27,48 @@ impl Default for OvsdbRemote {
     }
 }
 
-pub(super) fn read(top: &Fields<'_, '_>) -> Option<OvsdbRemote> {
+/// Returns the servers, at least one.
+pub(super) fn read(top: &Fields<'_, '_>) -> Option<Vec<OvsdbRemote>> {
     const HELP: &str = "write a socket such as \"unix:/run/vtep/db.sock\" or \"tcp:10.0.0.1:6640\"";
     let section = top.table("ovsdb")?;
-    let remote = section.parsed("remote", HELP, |text| {
-        parse(text).map_err(|fault| format!("{} {fault}", Quoted(text)))
+    let files = KEY_FILES.map(|key| section.absolute_path(key, &format!("/etc/sluice/{key}.pem")));
+    let files = files.into_iter().flatten().map(|at| at.value).collect::<Vec<_>>().try_into().ok();
+    let remotes = section.parsed("remote", HELP, |text| {
+        let parse_one =
+            |one| parse(one, files.as_ref()).map_err(|fault| format!("{} {fault}", Quoted(one)));
+        split(text).into_iter().map(parse_one).collect::<Result<Vec<_>, _>>()
     });
     section.reject_unknown_keys();
-    remote.map(|at| at.value)
+    remotes.map(|at| at.value)
 }
 
-fn parse(text: &str) -> Result<OvsdbRemote, &'static str> {
+/// Splits a list at each comma that a scheme follows. A path may contain other commas.
+fn split(mut text: &str) -> Vec<&str> {
+    let has_scheme = |rest: &str| SCHEMES.iter().any(|one| rest.trim_start().starts_with(one));
+    let mut parts = Vec::new();
+    while let Some((at, _)) = text.match_indices(',').find(|(at, _)| has_scheme(&text[at + 1..])) {
+        parts.push(&text[..at]);
+        text = text[at + 1..].trim_start();
+    }
+    parts.push(text);
+    parts
+}
+
+fn parse(text: &str, files: Option<&[PathBuf; 3]>) -> Result<OvsdbRemote, &'static str> {
+    let socket = |text: &str| {
+        let address = text.parse::<SocketAddr>().ok().filter(|address| address.port() != 0);
+        address.ok_or("has no IP address and port")
+    };
     match text.split_once(':') {
         Some(("unix", path)) if !path.starts_with('/') => Err("has no absolute path"),
         Some(("unix", path)) if path.len() > MAX_SOCKET_PATH => Err("is too long for a socket"),
         Some(("unix", path)) if path.contains(char::is_control) => Err("has a control character"),
         Some(("unix", path)) => Ok(OvsdbRemote::Unix(path.into())),
-        Some(("tcp", address)) => match address.parse::<SocketAddr>() {
-            Ok(address) if address.port() != 0 => Ok(OvsdbRemote::Tcp(address)),
-            _ => Err("has no IP address and port"),
-        },
-        _ => Err("is neither unix: nor tcp:"),
+        Some(("tcp", address)) => socket(address).map(OvsdbRemote::Tcp),
+        Some(("ssl", address)) => {
+            let files = files.ok_or("needs the keys private_key, certificate and ca_cert")?;
+            Ok(OvsdbRemote::Ssl(socket(address)?, files.clone()))
+        }
+        _ => Err("is not unix:, tcp: or ssl:"),
     }
 }

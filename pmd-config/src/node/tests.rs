@@ -56,7 +56,7 @@ fn empty_node_file_yields_defaults() {
         api: None,
         frr_run_dir: "/run/frr".into(),
         metrics: None,
-        ovsdb: OvsdbRemote::Unix("/run/vtep/db.sock".into()),
+        ovsdb: vec![OvsdbRemote::Unix("/run/vtep/db.sock".into())],
         allow: Allow::default(),
         interfaces: Vec::new(),
     };
@@ -120,14 +120,18 @@ fn unusable_cluster_address_is_rejected_with_location() {
 }
 
 #[test]
-fn ovsdb_remote_is_unix_or_tcp_socket() {
-    let file = |remote| format!("ovsdb.remote = '{remote}'");
-    assert_eq!(good(&file("unix:/a")).ovsdb, OvsdbRemote::Unix("/a".into()));
-    assert_eq!(good(&file("tcp:[::1]:1")).ovsdb, OvsdbRemote::Tcp("[::1]:1".parse().unwrap()));
+fn ovsdb_remote_is_a_list_of_unix_tcp_or_tls_sockets() {
+    let (file, at) = (|remote| format!("ovsdb.remote = '{remote}'"), "[::1]:1".parse().unwrap());
+    let both = [OvsdbRemote::Unix("/a,b".into()), OvsdbRemote::Tcp(at)];
+    assert_eq!(good(&file("unix:/a,b, tcp:[::1]:1")).ovsdb, both);
+    let tls =
+        "ovsdb = {remote = 'ssl:[::1]:1', private_key = '/k', certificate = '/c', ca_cert = '/a'}";
+    assert_eq!(good(tls).ovsdb, [OvsdbRemote::Ssl(at, ["/k", "/c", "/a"].map(Into::into))]);
     for (remote, fault) in [
         ("unix:a", "has no absolute path"),
         ("tcp:10.0.0.1:0", "has no IP address and port"),
-        ("ssl:10.0.0.1:6640", "is neither unix: nor tcp:"),
+        ("ssl:10.0.0.1:6640", "needs the keys private_key, certificate and ca_cert"),
+        ("udp:10.0.0.1:6640", "is not unix:, tcp: or ssl:"),
     ] {
         let help = r#"write a socket such as "unix:/run/vtep/db.sock" or "tcp:10.0.0.1:6640""#;
         refused(&file(remote), &[&format!("1:16 ovsdb.remote: \"{remote}\" {fault}; {help}")]);

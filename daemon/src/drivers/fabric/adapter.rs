@@ -28,11 +28,18 @@ async fn run(
         // The control planes `none` and `api` have no adapter.
         ControlPlane::None | ControlPlane::Api => std::future::pending().await,
         ControlPlane::Ovsdb => {
-            let remote = match &shared.host.ovsdb {
-                OvsdbRemote::Unix(path) => fabric_ovsdb::Remote::Unix(path.clone()),
-                OvsdbRemote::Tcp(address) => fabric_ovsdb::Remote::Tcp(*address),
-            };
-            Ok(fabric_ovsdb::run(session, remote).await)
+            Ok(fabric_ovsdb::run(session, shared.host.ovsdb.iter().map(remote).collect()).await)
+        }
+    }
+}
+
+fn remote(configured: &OvsdbRemote) -> fabric_ovsdb::Remote {
+    match configured.clone() {
+        OvsdbRemote::Unix(path) => fabric_ovsdb::Remote::Unix(path),
+        OvsdbRemote::Tcp(address) => fabric_ovsdb::Remote::Tcp(address),
+        OvsdbRemote::Ssl(address, [private_key, certificate, ca_cert]) => {
+            let keys = fabric_ovsdb::Keys { private_key, certificate, ca_cert };
+            fabric_ovsdb::Remote::Ssl(address, keys)
         }
     }
 }
