@@ -3,7 +3,8 @@
 #
 # `DEVICE describe` prints TOML:
 #   name          as reports call it
-#   works         which it can do of "access", "trunks", "encap", "decap", "vhost", "mlag"
+#   works         which it can do of "access", "trunks", "encap", "decap", "vhost", "mlag", "gateway", "flood"
+#   routed_peers  it knows UNDERLAY, PEERS and PEERS_PER_VNI (false)
 #   missing       what has to be installed first, if anything
 #   warm_up_us    how much longer it has to warm up for each station (0)
 #   mtu_max       the largest UNDERLAY_MTU that it can do (any)
@@ -19,6 +20,9 @@
 #   FIRST_VID, VLANS   the VLANs of a trunk; a VNI is the same number as its VID
 #   WORK               one of its works; "mlag" is "access" with the trunk on an MLAG, whose LACP partner is the generator
 #   UNDERLAY_MTU       what the tunnel's packets need
+#   UNDERLAY           set if the peers are behind a router: "ipv4", "ipv6", or "two-uplinks" with the socket far2.sock
+#   PEERS, PEERS_PER_VNI   the number of VXLAN peers, in all and in each VNI: see `tunnels`
+#   REDUNDANT          "yes" if a device that can should have its trunk on an MLAG, as for the work "mlag"
 #
 # The user may set ZERO_COPY=no, to have every device copy frames as it must when it is the memif server.
 
@@ -26,6 +30,15 @@ set -euo pipefail
 
 # The ends of the tunnel, on one link.
 VTEP=192.0.2.1 GENERATOR_VTEP=192.0.2.2
+
+# By port number: the device's address on each uplink, and the generator's, which is the router to PEER_PREFIX.
+UPLINK=([1]=$VTEP/24 [2]=198.51.100.1/24) ROUTER=([1]=$GENERATOR_VTEP) PEER_PREFIX=198.18.0.0/16
+UNDERLAY=${UNDERLAY-}
+# shellcheck disable=SC2034
+case $UNDERLAY in
+two-uplinks) ROUTER[2]=198.51.100.2 ;;
+ipv6) VTEP=2001:db8::1 UPLINK[1]=2001:db8::1/64 ROUTER[1]=2001:db8::2 PEER_PREFIX=2001:db8:1::/64 ;;
+esac
 
 ZERO_COPY=${ZERO_COPY:-yes}
 
@@ -37,7 +50,7 @@ ports() {
         kind=trunk role=client link=cable$(((port + 1) / 2))
         case $WORK/$((port % 4)) in
         access/[12] | vhost/1 | mlag/1) kind=access ;;
-        encap/1 | decap/1) kind=underlay ;;
+        encap/1 | decap/1 | gateway/1 | flood/1) kind=underlay ;;
         esac
         if ((port == 0)); then
             link=near
@@ -48,9 +61,23 @@ ports() {
         fi
         echo "$port $kind $role $FOLDER/$link.sock"
     done
+    [[ $UNDERLAY != two-uplinks ]] || echo "2 underlay client $FOLDER/far2.sock"
 }
 
 vids() { seq "$FIRST_VID" $((FIRST_VID + VLANS - 1)); }
+
+# A line for each VXLAN peer: ADDRESS VNI... The first VNI has the first peers, the next one the following peers, and so
+# on around, as in the generator.
+tunnels() {
+    awk -v peers="$PEERS" -v each="$PEERS_PER_VNI" -v first="$FIRST_VID" -v vlans="$VLANS" \
+        -v underlay="$UNDERLAY" -v neighbor="$GENERATOR_VTEP" 'BEGIN {
+        for (slot = 0; slot < vlans * each; slot++) vnis[slot % peers + 1] = vnis[slot % peers + 1] " " first + int(slot / each)
+        for (peer = 1; peer <= peers; peer++) {
+            address = underlay == "ipv6" ? sprintf("2001:db8:1::%x", peer) : sprintf("198.18.%d.%d", peer / 256, peer % 256)
+            print (underlay == "" ? neighbor : address) vnis[peer]
+        }
+    }'
+}
 
 has_hugepages() { awk '/^HugePages_Free:/ { exit $2 == 0 }' /proc/meminfo; }
 

@@ -18,7 +18,7 @@ use perf::fwd::flood::{self, Target};
 use perf::fwd::tunnel::{self, Encap};
 use perf::fwd::{self, Effort, Order};
 use perf::manifest::Manifest;
-use perf::peers::{self, Case, Device, Frames, Trial, Work};
+use perf::peers::{self, Case, Device, Frames, Trial, Variant, Work};
 use perf::report::{Points, Report};
 
 #[derive(Debug, Parser)]
@@ -63,7 +63,7 @@ enum Bench {
     },
     /// The gateway beside testpmd, VPP, Open vSwitch and the Linux bridge: ratios by number of VLANs and MACs.
     Peers(Peers),
-    /// Every row, P1 to P14, into one folder: figures as JSON and CSV, and a report to read in a browser.
+    /// Every row, P1 to P18, into one folder: figures as JSON and CSV, and a report to read in a browser.
     All(All),
     /// Check whether one run of `all` is slower than another: exit code 13 if it is.
     Compare(Compare),
@@ -85,6 +85,8 @@ struct Peers {
     /// How long frames are.
     #[arg(long, value_delimiter = ',', default_value = "64")]
     frames: Vec<Frames>,
+    #[command(flatten)]
+    variant: Variant,
     /// Only these devices of perf/devices. VPP is the program that the variable VPP names.
     #[arg(long, value_delimiter = ',', value_parser = Device::SCRIPTS)]
     devices: Vec<String>,
@@ -262,9 +264,13 @@ fn beside_peers(given: &Peers) -> Result<Points, Failure> {
         passes: given.passes,
     };
     let devices = Device::all(&given.devices, &given.peer)?;
-    let cases = Case::all(&given.works, &given.macs, &given.frames);
+    let mut cases = Case::all(&given.works, &given.macs, &given.frames);
+    for case in &mut cases {
+        case.variant = given.variant;
+    }
+    let runs = peers::runs(&devices, &cases);
     let progress = |line: &str| {
         let _ = writeln!(io::stderr(), "{line}");
     };
-    Ok(Points::Peers(peers::measure(&trial, &devices, &cases, given.rounds.get(), progress)?))
+    Ok(Points::Peers(peers::measure(&trial, &runs, given.rounds.get(), progress)?))
 }

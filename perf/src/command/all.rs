@@ -1,10 +1,12 @@
 //! `sluice-perf all`: runs the whole benchmark suite and writes the results into one folder.
 
 use std::io::{self, Write as _};
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
+use clap::builder::PossibleValuesParser;
 use perf::peers::Device;
 use perf::suite::figure::{Size, Status};
 use perf::suite::{self, Plan};
@@ -17,6 +19,15 @@ pub(crate) struct All {
     /// Only these rows, such as P1,P7.
     #[arg(long, value_delimiter = ',', value_parser = row)]
     rows: Vec<String>,
+    /// Of P15 to P18, only these cases.
+    #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new(suite::cases()))]
+    cases: Vec<String>,
+    /// How many turns each device gets; by default 5, with --quick 2.
+    #[arg(long)]
+    rounds: Option<NonZeroUsize>,
+    /// Keep the figures that the folder has, and replace those that are measured again.
+    #[arg(long)]
+    update: bool,
     /// Less of everything, for an impression.
     #[arg(long)]
     quick: bool,
@@ -26,10 +37,10 @@ pub(crate) struct All {
     /// Where `result.json`, `figures.csv`, `figures.md`, `report.html` and `summary.svg` go.
     #[arg(long, value_name = "FOLDER", default_value = "target/bench")]
     folder: PathBuf,
-    /// `sluiced`, without which P1, P7, P13 and P14 are left out.
+    /// `sluiced`, without which P1, P7, P13 to P18 are left out.
     #[arg(long, value_name = "FILE")]
     sluiced: Option<PathBuf>,
-    /// `sluice-loadgen`, without which P1, P7, P13 and P14 are left out.
+    /// `sluice-loadgen`, without which P1, P7, P13 to P18 are left out.
     #[arg(long, value_name = "FILE")]
     generator: Option<PathBuf>,
     /// `scripts/bench`, without which P9, P10 and P12 are left out.
@@ -51,7 +62,7 @@ pub(crate) struct All {
 
 fn row(text: &str) -> Result<String, String> {
     let row = suite::rows().find(|row| row.eq_ignore_ascii_case(text));
-    row.map(str::to_owned).ok_or_else(|| "write P1 to P14, stages or ablation".to_owned())
+    row.map(str::to_owned).ok_or_else(|| "write P1 to P18, stages or ablation".to_owned())
 }
 
 impl All {
@@ -64,6 +75,9 @@ impl All {
                 _ => Size::Full,
             },
             rows: self.rows.clone(),
+            cases: self.cases.clone(),
+            rounds: self.rounds,
+            is_update: self.update,
             devices: self.devices.clone(),
             peers: self.peer.clone(),
             sluiced: self.sluiced.clone(),

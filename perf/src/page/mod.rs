@@ -46,6 +46,17 @@ pub fn report(result: &RunResult) -> String {
 /// Renders the main results as SVG: the gateway's rate compared with other switches or, if that was not measured, the
 /// pipeline's cycles per frame.
 pub fn summary(result: &RunResult) -> String {
+    // The picture stays short: the main job, and each kind of traffic without testpmd, whose bar would dwarf the others.
+    let [mut main, kinds] =
+        ["P15", "P17"].map(|row| figures(result, row, Unit::MillionFramesPerSecond));
+    if !main.is_empty() {
+        main.extend(kinds);
+        main.retain(|figure| !figure.series.starts_with("testpmd"));
+        return plot::picture(
+            "Million frames a second on one core, over memif, no network card",
+            &main,
+        );
+    }
     let mut beside = figures(result, "P1", Unit::MillionFramesPerSecond);
     beside.retain(|figure| figure.at.starts_with("1 VLAN"));
     if !beside.is_empty() {
@@ -67,12 +78,17 @@ fn headline(result: &RunResult) -> String {
         let mut figures = figures(result, row, unit).into_iter();
         figures.find(|figure| figure.series.starts_with(series))
     };
-    let rate = find("P1", "Sluice", Unit::MillionFramesPerSecond);
-    let to_peer = find("P1", "Sluice to the best peer", Unit::Times);
-    let to_drivers = find("P1", "Sluice to testpmd", Unit::Times);
+    let (row, job) = if find("P15", "Sluice", Unit::MillionFramesPerSecond).is_some() {
+        ("P15", "between VLANs and VXLAN, as one of a redundant pair")
+    } else {
+        ("P1", "between a VLAN and an access port")
+    };
+    let rate = find(row, "Sluice", Unit::MillionFramesPerSecond);
+    let to_peer = find(row, "Sluice to the best peer", Unit::Times);
+    let to_drivers = find(row, "Sluice to testpmd", Unit::Times);
     if let Some(rate) = rate {
         let mut text = format!(
-            "One core bridges <b>{} million frames a second</b> between a VLAN and an access port",
+            "One core bridges <b>{} million frames a second</b> {job}",
             number(rate.summary.median)
         );
         let to_peer = to_peer.map(|figure| {

@@ -47,6 +47,20 @@ fn report_starts_with_the_headline_result() {
 }
 
 #[test]
+fn summary_and_headline_lead_with_the_main_row() {
+    let rate = |id, at, value| {
+        let rate =
+            Figure::new("Sluice", at, Unit::MillionFramesPerSecond, Summary::of(vec![value]));
+        row(id, Status::Measured, vec![rate])
+    };
+    let result =
+        result(vec![rate("P1", "1 VLAN", 20.0), rate("P17", "kind", 9.0), rate("P15", "job", 7.0)]);
+    let picture = summary(&result);
+    assert!(picture.find(">job<").unwrap() < picture.find(">kind<").unwrap(), "{picture}");
+    assert!(headline(&result).contains("7.00 million frames a second</b> between VLANs and VXLAN"));
+}
+
+#[test]
 fn report_is_self_contained_and_escapes_html() {
     let failed = Status::Failed("<script>".to_owned());
     let page = report(&result(vec![

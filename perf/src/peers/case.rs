@@ -5,7 +5,7 @@ use std::fmt;
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
-use crate::report::macs_label;
+use crate::report::{grouped, macs_label};
 
 /// The forwarding workload of a device under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize, ValueEnum)]
@@ -15,7 +15,7 @@ pub enum Work {
     Access,
     /// Between two trunks with 100 VLANs, both ways.
     Trunks,
-    /// From 100 VLANs of a trunk into VXLAN, a VNI each.
+    /// From the VLANs of a trunk into VXLAN, a VNI each.
     Encap,
     /// The way back.
     Decap,
@@ -23,24 +23,24 @@ pub enum Work {
     Vhost,
     /// As `access`, and the trunk is on an MLAG of two gateways, which hold leases.
     Mlag,
+    /// `encap` and `decap` at once.
+    Gateway,
+    /// As `encap`, with broadcasts: each peer of the VNI gets a copy.
+    Flood,
 }
 
 impl Work {
     /// The first VID, which is also the first VNI.
     pub(super) const FIRST_VID: u32 = 100;
 
-    /// Returns the name used on the command line and by the device scripts.
-    pub(super) fn name(self) -> String {
-        self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
-    }
-
-    pub(super) const fn vlans(self) -> u32 {
-        if matches!(self, Self::Access | Self::Vhost | Self::Mlag) { 1 } else { 100 }
-    }
-
     pub(super) const fn has_tunnel(self) -> bool {
-        matches!(self, Self::Encap | Self::Decap)
+        matches!(self, Self::Encap | Self::Decap | Self::Gateway | Self::Flood)
     }
+}
+
+/// Returns the name of a value on the command line, which the device scripts and the generator also use.
+pub(super) fn name(value: &impl ValueEnum) -> String {
+    value.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
 }
 
 /// Frame size distribution.
@@ -53,6 +53,10 @@ pub enum Frames {
     /// 64, 570 and 1518 bytes, 7 : 4 : 1.
     #[serde(rename = "imix")]
     Imix,
+    /// Frames of 1400 bytes.
+    #[serde(rename = "1400")]
+    #[value(name = "1400")]
+    Large,
     /// Packets of 1500 bytes, in frames of 1518.
     #[serde(rename = "1500")]
     #[value(name = "1500")]
@@ -65,54 +69,175 @@ impl Frames {
         match self {
             Self::Short => &[60],
             Self::Imix => &[60, 566, 60, 60, 566, 60, 1514, 60, 566, 60, 566, 60],
+            Self::Large => &[1396],
             Self::Long => &[1514],
         }
     }
 }
 
-/// A benchmark case: workload, number of MACs and frame sizes.
+/// The contents of the frames.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
+#[serde(rename_all = "kebab-case")]
+pub enum Inner {
+    /// Not IP.
+    Raw,
+    /// UDP over IPv4.
+    Ipv4,
+    /// UDP over IPv6.
+    Ipv6,
+    /// IPv4 and IPv6 in turn.
+    Both,
+}
+
+/// The network between the device and its VXLAN peers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
+#[serde(rename_all = "kebab-case")]
+pub enum Underlay {
+    /// One link with IPv4.
+    Ipv4,
+    /// One link with IPv6, where UDP checksums are mandatory.
+    Ipv6,
+    /// Two links with IPv4, and equal-cost routes over both.
+    TwoUplinks,
+}
+
+/// The parameters of a case that every workload takes. Those of tunnels have no effect without a tunnel.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, clap::Args)]
+pub struct Variant {
+    /// What the frames carry.
+    #[arg(long, default_value = "raw")]
+    pub inner: Inner,
+    /// Number of VXLAN peers. One is on the link and has 100 VNIs; more are behind a router and share 20 VNIs, with at
+    /// most 50 peers in each.
+    #[arg(long = "vteps", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=1000))]
+    pub peers: u16,
+    /// The peers send UDP checksums over IPv4, as Linux does.
+    #[arg(long)]
+    pub checksums: bool,
+    /// The network between the device and its peers.
+    #[arg(long, default_value = "ipv4")]
+    pub underlay: Underlay,
+    /// With a tunnel: Sluice has its trunk on an MLAG of two gateways, which hold leases.
+    #[arg(long)]
+    pub redundant: bool,
+    /// All devices copy frames, as Sluice does by default.
+    #[arg(long)]
+    pub copy: bool,
+}
+
+impl Variant {
+    /// The defaults of the command line.
+    pub const PLAIN: Self = Self {
+        inner: Inner::Raw,
+        peers: 1,
+        checksums: false,
+        underlay: Underlay::Ipv4,
+        redundant: false,
+        copy: false,
+    };
+
+    /// Number of peers in each VNI.
+    pub(super) fn peers_per_vni(self) -> u16 {
+        self.peers.min(50)
+    }
+}
+
+/// A benchmark case: workload, number of MACs, frame sizes and further parameters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Case {
     pub work: Work,
     /// Entries in the device's MAC tables; at least one on each side of each VLAN and pass.
     pub macs: u32,
     pub frames: Frames,
+    #[serde(flatten)]
+    pub variant: Variant,
 }
 
 impl Case {
     /// Creates a case with minimum-size frames.
     pub const fn new(work: Work, macs: u32) -> Self {
-        Self { work, macs, frames: Frames::Short }
+        Self { work, macs, frames: Frames::Short, variant: Variant::PLAIN }
     }
 
     /// Returns every combination of workload, number of MACs and frame size.
     pub fn all(works: &[Work], macs: &[u32], frames: &[Frames]) -> Vec<Self> {
-        let pairs = works.iter().flat_map(|&work| macs.iter().map(move |&macs| (work, macs)));
-        let cases = |(work, macs)| frames.iter().map(move |&frames| Self { work, macs, frames });
-        pairs.flat_map(cases).collect()
+        let pairs =
+            works.iter().flat_map(|&work| macs.iter().map(move |&macs| Self::new(work, macs)));
+        pairs.flat_map(|case| frames.iter().map(move |&frames| Self { frames, ..case })).collect()
+    }
+
+    pub(super) const fn vlans(self) -> u32 {
+        match self.work {
+            Work::Access | Work::Vhost | Work::Mlag => 1,
+            _ if self.work.has_tunnel() && self.variant.peers > 1 => 20,
+            _ => 100,
+        }
+    }
+
+    /// Whether the VXLAN peers are behind a router, which is the generator.
+    pub(super) fn is_routed(self) -> bool {
+        self.work.has_tunnel()
+            && (self.variant.peers > 1 || self.variant.underlay != Underlay::Ipv4)
+    }
+
+    /// Whether Sluice runs as one of two gateways of an MLAG.
+    pub(super) fn is_redundant(self) -> bool {
+        self.work == Work::Mlag || self.work.has_tunnel() && self.variant.redundant
+    }
+
+    pub(super) fn has_two_uplinks(self) -> bool {
+        self.work.has_tunnel() && self.variant.underlay == Underlay::TwoUplinks
     }
 
     /// The MTU that the longest packet needs.
     pub(super) fn mtu(self) -> u32 {
-        if self.work.has_tunnel() && self.frames != Frames::Short { 1550 } else { 1500 }
+        if !self.work.has_tunnel() || self.frames == Frames::Short {
+            return 1500;
+        }
+        if self.variant.underlay == Underlay::Ipv6 { 1570 } else { 1550 }
     }
 }
 
 impl fmt::Display for Case {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let work = match self.work {
-            Work::Access => "1 VLAN",
-            Work::Vhost => "vhost-user, 1 VLAN",
-            Work::Mlag => "MLAG with leases, 1 VLAN",
-            Work::Trunks => "100 VLANs",
-            Work::Encap => "100 VLANs -> VXLAN",
-            Work::Decap => "VXLAN -> 100 VLANs",
-        };
-        let frames = match self.frames {
+        let Variant { inner, peers, checksums, underlay, redundant, copy } = self.variant;
+        f.write_str(match self.frames {
             Frames::Short => "",
             Frames::Imix => "IMIX, ",
+            Frames::Large => "1400 bytes, ",
             Frames::Long => "1500 bytes, ",
+        })?;
+        let vlans = self.vlans();
+        match self.work {
+            Work::Access => f.write_str("1 VLAN"),
+            Work::Vhost => f.write_str("vhost-user, 1 VLAN"),
+            Work::Mlag => f.write_str("MLAG with leases, 1 VLAN"),
+            Work::Trunks => write!(f, "{vlans} VLANs"),
+            Work::Encap => write!(f, "{vlans} VLANs -> VXLAN"),
+            Work::Decap => write!(f, "VXLAN -> {vlans} VLANs"),
+            Work::Gateway => write!(f, "{vlans} VLANs -> VXLAN and back"),
+            Work::Flood => write!(f, "copies of broadcasts, {vlans} VLANs -> VXLAN"),
+        }?;
+        if self.work.has_tunnel() {
+            let many = format!("{} peers", grouped(peers.into()));
+            let parts = [
+                (redundant, "MLAG"),
+                (peers > 1, many.as_str()),
+                (checksums, "UDP checksums"),
+                (underlay == Underlay::Ipv6, "IPv6 underlay"),
+                (underlay == Underlay::TwoUplinks, "two uplinks"),
+            ];
+            for (_, part) in parts.iter().filter(|(applies, _)| *applies) {
+                write!(f, ", {part}")?;
+            }
+        }
+        let inner = match inner {
+            Inner::Raw => "",
+            Inner::Ipv4 => ", IPv4",
+            Inner::Ipv6 => ", IPv6",
+            Inner::Both => ", IPv4 and IPv6",
         };
-        write!(f, "{frames}{work}, {}", macs_label(self.macs as usize))
+        let copy = if copy { ", with copies" } else { "" };
+        write!(f, "{inner}, {}{copy}", macs_label(self.macs as usize))
     }
 }

@@ -9,7 +9,7 @@ use std::process::{Child, Command, Stdio};
 use serde::Deserialize;
 
 use super::PeersError;
-use super::case::{Case, Work};
+use super::case::{Case, Work, name};
 use super::trial::Trial;
 
 /// A device's role in the comparison.
@@ -57,6 +57,8 @@ pub struct Device {
     pub(super) link: Link,
     /// Whether the device forwards frames with their tags unchanged.
     pub(super) keeps_tags: bool,
+    /// Whether the device can have many VXLAN peers behind a router, over any of the underlays.
+    routed_peers: bool,
     /// Accepted but ignored: the generator handles any number of queues.
     more_queues: u16,
     /// Additional warm-up time per MAC, in microseconds.
@@ -95,9 +97,12 @@ impl Device {
     }
 
     /// Whether the device can run `case` on this machine.
-    pub(super) fn supports(&self, case: Case) -> bool {
+    pub fn supports(&self, case: Case) -> bool {
         let fits = self.mtu_max.is_none_or(|most| case.mtu() <= most);
-        self.missing.is_none() && self.works.contains(&case.work) && fits
+        // A device that leaves frames unchanged needs no tunnels, and has only two ports.
+        let reaches_peers =
+            !case.is_routed() || self.routed_peers || self.keeps_tags && !case.has_two_uplinks();
+        self.missing.is_none() && self.works.contains(&case.work) && fits && reaches_peers
     }
 
     /// Returns the kind of link that the device uses for `work`.
@@ -110,7 +115,14 @@ impl Device {
         let log = File::create(folder.join("device.log"))?;
         let mut command = Command::new(&self.program);
         command.arg("run").stdout(log.try_clone()?).stderr(log);
-        command.env("FOLDER", folder).env("SLUICED", &trial.sluiced).env("WORK", case.work.name());
+        command.env("FOLDER", folder).env("SLUICED", &trial.sluiced).env("WORK", name(&case.work));
+        command.env("REDUNDANT", if case.is_redundant() { "yes" } else { "no" });
+        if case.is_routed() {
+            command.env("UNDERLAY", name(&case.variant.underlay));
+        }
+        if case.variant.copy {
+            command.env("ZERO_COPY", "no");
+        }
         let numbers = [
             ("CPU", trial.device_cpu),
             ("HELPER_CPU", trial.generator_cpu),
@@ -118,7 +130,9 @@ impl Device {
             ("MACS", case.macs),
             ("UNDERLAY_MTU", case.mtu()),
             ("FIRST_VID", Work::FIRST_VID),
-            ("VLANS", case.work.vlans()),
+            ("VLANS", case.vlans()),
+            ("PEERS", case.variant.peers.into()),
+            ("PEERS_PER_VNI", case.variant.peers_per_vni().into()),
         ];
         command.envs(numbers.map(|(name, number)| (name, number.to_string())));
         Ok(command)

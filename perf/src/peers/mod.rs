@@ -5,6 +5,7 @@
 
 mod case;
 mod device;
+mod profile;
 #[cfg(test)]
 mod tests;
 mod trial;
@@ -17,7 +18,7 @@ use serde::Serialize;
 
 use crate::stats::Summary;
 
-pub use self::case::{Case, Frames, Work};
+pub use self::case::{Case, Frames, Inner, Underlay, Variant, Work};
 pub use self::device::{Device, Role};
 pub use self::trial::{Load, SearchResult, Trial};
 
@@ -84,7 +85,7 @@ pub struct PeerPoint {
     pub generator_limited: usize,
     /// Number of frames received back, all of which were verified.
     pub verified: u64,
-    /// Number of frames that were corrupted, duplicated, or received on the wrong port or VLAN.
+    /// Number of frames that were corrupted, duplicated, or sent to the wrong port, VLAN or peer.
     pub wrong: u64,
 }
 
@@ -100,22 +101,25 @@ struct Sample<'d> {
     wrong: u64,
 }
 
-/// Measures the devices alternately, `rounds` times for each case that they support. `progress` is called before each
+/// Pairs each case with every device, in running order.
+pub fn runs<'d>(devices: &'d [Device], cases: &[Case]) -> Vec<(&'d Device, Case)> {
+    cases.iter().flat_map(|case| devices.iter().map(move |device| (device, *case))).collect()
+}
+
+/// Measures the `runs` that their devices support, in turn, `rounds` times. `progress` is called before each
 /// measurement.
 pub fn measure(
     trial: &Trial,
-    devices: &[Device],
-    cases: &[Case],
+    runs: &[(&Device, Case)],
     rounds: usize,
     mut progress: impl FnMut(&str),
 ) -> Result<Vec<PeerPoint>, PeersError> {
-    for Device { name, missing, .. } in devices {
-        if let Some(package) = missing {
-            progress(&format!("without {name}: install {package} to have it"));
-        }
+    let missing =
+        runs.iter().filter_map(|(device, _)| Some((&device.name, device.missing.as_ref()?)));
+    for (name, package) in missing.collect::<BTreeSet<_>>() {
+        progress(&format!("without {name}: install {package} to have it"));
     }
-    let runs = cases.iter().flat_map(|case| devices.iter().map(move |device| (device, *case)));
-    let runs = runs.filter(|(device, case)| device.supports(*case));
+    let runs = runs.iter().copied().filter(|(device, case)| device.supports(*case));
     let mut samples = Vec::new();
     for round in 0..rounds {
         for (device, case) in runs.clone() {

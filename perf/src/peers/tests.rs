@@ -50,12 +50,23 @@ fn custom_benchmark_device_defaults_to_peer_role_and_needs_valid_description() {
 }
 
 #[test]
+fn case_label_names_only_the_parameters_that_are_set() {
+    let plain = Case::new(Work::Encap, 1000);
+    assert_eq!(plain.to_string(), "100 VLANs -> VXLAN, 1 000 stations");
+    let variant = Variant { peers: 50, checksums: true, inner: Inner::Ipv4, ..plain.variant };
+    assert_eq!(
+        Case { variant, frames: Frames::Imix, ..plain }.to_string(),
+        "IMIX, 20 VLANs -> VXLAN, 50 peers, UDP checksums, IPv4, 1 000 stations"
+    );
+}
+
+#[test]
 fn generator_and_device_need_distinct_existing_cpus() {
     for device_cpu in [0, 100_000] {
         let (generator, sluiced) = (PathBuf::new(), PathBuf::new());
         let trial =
             Trial { generator, sluiced, generator_cpu: 0, device_cpu, seconds: 1.0, passes: 1 };
-        let found = trial.search(&Device::gateway().unwrap(), Case::new(Work::Access, 1));
+        let found = trial.search(&Device::gateway().unwrap(), Case::new(Work::Access, 1), &[]);
         assert!(matches!(found, Err(PeersError::Cpus(..))), "{found:?}");
     }
 }

@@ -13,7 +13,8 @@ use serde::Deserialize;
 
 use super::PeersError;
 use super::case::{Case, Work};
-use super::device::{Device, Link, Running};
+use super::device::{Device, Link, Role, Running};
+use super::profile::{self, ENDS};
 
 /// Settings for measuring a device.
 #[derive(Clone, Debug)]
@@ -79,13 +80,15 @@ pub(super) struct Counts {
     pub(super) duplicates: u64,
     pub(super) wrong_vlan: u64,
     pub(super) wrong_port: u64,
+    #[serde(default)]
+    pub(super) wrong_peer: u64,
 }
 
 impl GeneratorResult {
-    /// Returns the number of frames that were corrupted, duplicated, or received on the wrong port or VLAN.
+    /// Returns the number of frames that were corrupted, duplicated, or sent to the wrong port, VLAN or peer.
     pub(super) const fn wrong(&self) -> u64 {
-        let Counts { duplicates, wrong_vlan, wrong_port, .. } = self.total;
-        self.corrupt + duplicates + wrong_vlan + wrong_port
+        let Counts { duplicates, wrong_vlan, wrong_port, wrong_peer, .. } = self.total;
+        self.corrupt + duplicates + wrong_vlan + wrong_port + wrong_peer
     }
 }
 
@@ -96,15 +99,8 @@ const SOCKET_POLLS_MAX: u32 = 2000;
 /// Interval for checking that the device still runs. It is long because each check takes CPU time from the measurement.
 const LIVENESS_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The generator's two interfaces.
-const ENDS: [&str; 2] = ["near", "far"];
-
 /// Minimum and maximum warm-up time of a device, in seconds.
 const WARM_UP: (f64, f64) = (0.2, 6.0);
-
-/// The fraction of long frames whose payload is written and verified. Doing so for all would make the generator the
-/// bottleneck: it would touch 24 cache lines per frame, and a zero-copy device only one.
-const PAYLOADS: f64 = 0.01;
 
 impl Trial {
     /// Returns how many times each frame passes through the device. Always 1 without memif, which the loopback links
@@ -120,9 +116,15 @@ impl Trial {
         }
     }
 
-    /// Searches for the device's highest rates, and measures latencies below them.
-    pub fn search(&self, device: &Device, case: Case) -> Result<SearchResult, PeersError> {
-        self.run(device, case, &["--search"])?.search.ok_or_else(|| PeersError::Measure {
+    /// Searches for the device's highest rates, and measures latencies below them, with more options for the generator.
+    pub fn search(
+        &self,
+        device: &Device,
+        case: Case,
+        options: &[&str],
+    ) -> Result<SearchResult, PeersError> {
+        let options = [&["--search"], options].concat();
+        self.run(device, case, &options)?.search.ok_or_else(|| PeersError::Measure {
             device: device.name.clone(),
             case,
             reason: "the generator searched nothing".to_owned(),
@@ -142,9 +144,9 @@ impl Trial {
         let folder = folder.path();
         let result = folder.join("result.json");
         let mut generator = self.generator(folder, device, case);
-        let profile = folder.join("streams.toml");
-        fs::write(&profile, self.streams(device, case))?;
-        generator.arg(profile).args(options).arg("--result").arg(&result).stdout(Stdio::null());
+        let streams = folder.join("streams.toml");
+        fs::write(&streams, profile::build(device, case, self.passes(device, case)))?;
+        generator.arg(streams).args(options).arg("--result").arg(&result).stdout(Stdio::null());
         let mut program = device.command(self, case, folder)?;
         match device.link(case.work) {
             Link::Memif => over_memif(generator, program, folder)?,
@@ -187,7 +189,7 @@ impl Trial {
 
     fn generator(&self, folder: &Path, device: &Device, case: Case) -> Command {
         let mut command = Command::new(&self.generator);
-        for end in ENDS {
+        for end in profile::ends(case) {
             let socket = socket(folder, end);
             let kind = match device.link(case.work) {
                 Link::Memif => format!("memif,socket={}", socket.display()),
@@ -196,14 +198,12 @@ impl Trial {
             };
             command.arg(format!("--interface={end}:kind={kind},mtu={}", case.mtu()));
         }
-        if case.work == Work::Mlag {
+        let is_redundant = case.is_redundant() && device.part == Role::Gateway;
+        if is_redundant {
             command.arg("--lacp");
         }
-        if case.work.has_tunnel() {
-            command.arg("--tunnel=far:kind=vxlan,local=192.0.2.2,remote=192.0.2.1");
-        }
         // With MLAG, warm up for longer: a new cluster is still busy for about a second after it starts forwarding.
-        let least = if case.work == Work::Mlag { 1.0 } else { WARM_UP.0 };
+        let least = if is_redundant { 1.0 } else { WARM_UP.0 };
         let warm_up = least + device.warm_up_us * f64::from(case.macs) / 1e6;
         command.args([
             format!("--cpu={}", self.generator_cpu),
@@ -214,36 +214,6 @@ impl Trial {
         ]);
         command
     }
-
-    /// Builds the generator's stream profile as TOML.
-    fn streams(&self, device: &Device, case: Case) -> String {
-        let passes = self.passes(device, case);
-        // Each end is its interface name, its VLANs, and the bytes that its tag adds.
-        let vids = format!("{}-{}", Work::FIRST_VID, Work::FIRST_VID + case.work.vlans() - 1);
-        let near = (ENDS[0], vids.as_str(), 4);
-        let far = match case.work {
-            Work::Encap | Work::Decap => (ENDS[1], vids.as_str(), 0),
-            Work::Access | Work::Vhost | Work::Mlag if passes % 2 == 1 && !device.keeps_tags => {
-                (ENDS[1], "untagged", 0)
-            }
-            _ => (ENDS[1], vids.as_str(), 4),
-        };
-        let directions = match case.work {
-            Work::Encap => &[(near, far)][..],
-            Work::Decap => &[(far, near)],
-            _ => &[(near, far), (far, near)],
-        };
-        let stations = (case.macs / passes / 2).max(1);
-        let sections = directions.iter().map(|((from, vlan, tag), (to, arrives, _))| {
-            let octets: Vec<u32> = case.frames.lengths().iter().map(|len| u32::from(len + tag)).collect();
-            format!(
-                "[streams.{from}]\nfrom = '{from}'\nto = '{to}'\nvlan = '{vlan}'\narrives = '{arrives}'\n\
-                 octets = {}\npayloads = {PAYLOADS}\nstations = {stations}\norder = 'random'",
-                toml::Value::from(octets)
-            )
-        });
-        sections.collect::<Vec<_>>().join("\n")
-    }
 }
 
 fn socket(folder: &Path, end: &str) -> PathBuf {
@@ -251,10 +221,11 @@ fn socket(folder: &Path, end: &str) -> PathBuf {
 }
 
 /// Waits until the server has created its sockets, because a client exits if it finds none. If they never appear, the
-/// client reports the error.
+/// client reports the error. The generator creates its sockets in the order of their names, so `near` is the last.
 fn wait_for_sockets(server: &mut Child, folder: &Path) -> io::Result<()> {
     for _ in 0..SOCKET_POLLS_MAX {
-        if ENDS.iter().all(|end| socket(folder, end).exists()) || server.try_wait()?.is_some() {
+        if ENDS[..2].iter().all(|end| socket(folder, end).exists()) || server.try_wait()?.is_some()
+        {
             break;
         }
         thread::sleep(SOCKET_POLL_INTERVAL);

@@ -184,7 +184,7 @@ impl fmt::Display for Status {
     }
 }
 
-/// One benchmark of the suite: P1 to P14, `stages` or `ablation`.
+/// One benchmark of the suite: P1 to P18, `stages` or `ablation`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Row {
     /// The row's identifier, such as `P1`.
@@ -198,6 +198,23 @@ pub struct Row {
     /// Duration of the benchmark, in seconds.
     pub seconds: f64,
     pub figures: Vec<Figure>,
+}
+
+impl Row {
+    /// Records a run of the row. New figures take the place of earlier ones with the same conditions; a row that could
+    /// not run keeps its earlier figures and status.
+    pub(super) fn update(&mut self, status: Status, figures: Vec<Figure>, seconds: f64) {
+        if matches!(status, Status::NotRun(_)) && !self.figures.is_empty() {
+            return;
+        }
+        let order: Vec<String> = self.figures.iter().map(|old| old.at.clone()).collect();
+        self.figures.retain(|old| figures.iter().all(|new| new.at != old.at));
+        self.figures.extend(figures);
+        self.figures.sort_by_key(|figure| {
+            order.iter().position(|at| *at == figure.at).unwrap_or(usize::MAX)
+        });
+        (self.status, self.seconds) = (status, self.seconds + seconds);
+    }
 }
 
 /// Whether a run finished.

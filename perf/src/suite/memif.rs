@@ -1,15 +1,16 @@
 //! The suite's benchmarks that measure the whole daemon, over shared-memory (memif) links.
 
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
 use super::figure::{Figure, Unit};
 use super::in_process::{self, scaled};
 use super::{Context, Figures, RowError};
-use crate::peers::{self, Case, Device, Frames, PeerPoint, Role, Trial, Work};
+use crate::peers::{self, Case, Device, Frames, PeerPoint, Role, Trial, Variant, Work};
 use crate::stats::{Summary, as_float};
 
 /// Builds the measurement settings, or says why this machine cannot run a generator and a device.
-fn trial(context: &Context<'_>, seconds: f64) -> Result<Trial, RowError> {
+pub(super) fn trial(context: &Context<'_>, seconds: f64) -> Result<Trial, RowError> {
     let given = |path: &Option<PathBuf>, option: &str| {
         path.clone().ok_or_else(|| RowError::Unavailable(format!("{option} was not given")))
     };
@@ -23,7 +24,10 @@ fn trial(context: &Context<'_>, seconds: f64) -> Result<Trial, RowError> {
 }
 
 /// Returns the gateway's targets: its rate relative to testpmd, and relative to the best peer.
-const fn targets(case: Case) -> [Option<f64>; 2] {
+fn targets(case: Case) -> [Option<f64>; 2] {
+    if case.variant != Variant::PLAIN {
+        return [None, None];
+    }
     match (case.work, case.macs, case.frames) {
         (Work::Access, 1, Frames::Short) => [None, Some(1.8)],
         (Work::Access, 1000, Frames::Short) => [Some(0.7), Some(1.8)],
@@ -65,7 +69,8 @@ pub(super) fn sizes(context: &Context<'_>) -> Figures {
 /// P14: the cost of an MLAG with leases.
 pub(super) fn redundant(context: &Context<'_>) -> Figures {
     let cases = [Work::Access, Work::Mlag].map(|work| Case::new(work, 1000));
-    let points = measure(context, &[Device::gateway()?], &cases)?;
+    let points = measure(context, &peers::runs(&[Device::gateway()?], &cases))?;
+    peers::check_gateway(&points)?;
     let mut all: Vec<Figure> = points.iter().flat_map(|point| figures(point, &points)).collect();
     // The two cases' rates can be compared round by round only if no round was skipped.
     if let [plain, redundant] = &points[..]
@@ -78,26 +83,29 @@ pub(super) fn redundant(context: &Context<'_>) -> Figures {
     Ok(all)
 }
 
-const fn rounds(context: &Context<'_>) -> usize {
-    context.size(1, 2, 5)
+pub(super) fn rounds(context: &Context<'_>) -> usize {
+    context.plan.rounds.map_or(context.size(1, 2, 5), NonZeroUsize::get)
 }
 
-fn measure(
-    context: &Context<'_>,
-    devices: &[Device],
-    cases: &[Case],
-) -> Result<Vec<PeerPoint>, RowError> {
+fn measure(context: &Context<'_>, runs: &[(&Device, Case)]) -> Result<Vec<PeerPoint>, RowError> {
     // Run for slightly more than a whole number of the generator's 100 ms intervals.
     let trial = trial(context, as_float(context.size(11, 51, 91) as u64) / 100.0)?;
-    let points = peers::measure(&trial, devices, cases, rounds(context), context.progress)?;
-    peers::check_gateway(&points)?;
-    Ok(points)
+    Ok(peers::measure(&trial, runs, rounds(context), context.progress)?)
 }
 
 fn compare(context: &Context<'_>, cases: &[Case]) -> Figures {
     let devices = Device::all(&context.plan.devices, &context.plan.peers)?;
-    let points = measure(context, &devices, cases)?;
-    Ok(points.iter().flat_map(|point| figures(point, &points)).collect())
+    compare_runs(context, &peers::runs(&devices, cases))
+}
+
+/// Measures `runs` in paired rounds. If the gateway fails in one case, the error keeps the figures of all.
+pub(super) fn compare_runs(context: &Context<'_>, runs: &[(&Device, Case)]) -> Figures {
+    let points = measure(context, runs)?;
+    let all = points.iter().flat_map(|point| figures(point, &points)).collect();
+    match peers::check_gateway(&points) {
+        Ok(()) => Ok(all),
+        Err(error) => Err(RowError::WithFigures(error.to_string(), all)),
+    }
 }
 
 /// Converts one device's result, `point`, into report figures. `all` holds the results of all devices.
@@ -141,7 +149,7 @@ fn figures(point: &PeerPoint, all: &[PeerPoint]) -> Vec<Figure> {
 pub(super) fn latency(context: &Context<'_>) -> Figures {
     let seconds = as_float(context.size(2, 20, 50) as u64) / 10.0;
     let found =
-        trial(context, seconds)?.search(&Device::gateway()?, Case::new(Work::Access, 1000))?;
+        trial(context, seconds)?.search(&Device::gateway()?, Case::new(Work::Access, 1000), &[])?;
     let rate = |rate: f64| Summary::of(vec![rate / 1e6]);
     let unit = Unit::MillionFramesPerSecond;
     let mut figures = vec![

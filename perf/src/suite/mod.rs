@@ -7,6 +7,7 @@
 pub mod csv;
 mod external;
 pub mod figure;
+mod gateway;
 mod in_process;
 mod memif;
 #[cfg(test)]
@@ -14,11 +15,13 @@ mod tests;
 
 use std::fs;
 use std::io;
+use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 
 use ::fwd::mac::Isa;
 
 use self::figure::{Ending, Figure, Row, RunResult, Size, Status};
+pub use self::gateway::cases;
 use crate::clock::{self, Clock};
 use crate::fwd::{Effort, SceneError};
 use crate::manifest::Manifest;
@@ -32,6 +35,12 @@ pub struct Plan {
     pub size: Size,
     /// IDs of the benchmarks to run, such as `P1`; empty means all.
     pub rows: Vec<String>,
+    /// Names of the cases of P15 to P18 to run; empty means all.
+    pub cases: Vec<String>,
+    /// Number of paired rounds of the rows with whole daemons, instead of the number that goes with `size`.
+    pub rounds: Option<NonZeroUsize>,
+    /// Whether the folder's earlier figures are kept, except for those that are measured again.
+    pub is_update: bool,
     /// The built-in devices to measure; empty means all.
     pub devices: Vec<String>,
     /// Programs that run more devices to compare with.
@@ -51,6 +60,10 @@ impl Plan {
     pub fn includes(&self, id: &str) -> bool {
         self.rows.is_empty() || self.rows.iter().any(|row| row == id)
     }
+
+    fn includes_case(&self, name: &str) -> bool {
+        self.cases.is_empty() || self.cases.iter().any(|case| case == name)
+    }
 }
 
 /// The reason why a benchmark produced no results.
@@ -66,6 +79,9 @@ enum RowError {
     /// An external benchmark program failed.
     #[error("{0}")]
     Program(String),
+    /// The benchmark failed, but has figures that are worth keeping.
+    #[error("{0}")]
+    WithFigures(String, Vec<Figure>),
 }
 
 type Figures = Result<Vec<Figure>, RowError>;
@@ -107,7 +123,7 @@ impl Context<'_> {
     }
 }
 
-const SPECS: [Spec; 16] = [
+const SPECS: [Spec; 20] = [
     Spec {
         id: "P1",
         question: "How fast does one core bridge VLANs, beside its peers?",
@@ -209,6 +225,42 @@ const SPECS: [Spec; 16] = [
         run: memif::redundant,
     },
     Spec {
+        id: "P15",
+        question: "How fast is one core of a redundant gateway on the traffic of hypervisors?",
+        method: "Two processes joined by memif links, no network card: the generator polls on one core, the device on the \
+                 other, and the devices take turns. IMIX goes from 20 VLANs of a trunk into VXLAN and back at once, with \
+                 IPv4 and IPv6 inside, MACs and peers in random order, and UDP checksums from the peers. Sluice's trunk is \
+                 on an MLAG with leases; the other switches have a plain trunk. testpmd in io mode looks at no frame: it \
+                 is what DPDK's driver costs. Devices use zero copy, except in the case with copies, which is Sluice's \
+                 default. Every frame that comes back is verified. A rate is the median of whole intervals of 100 ms, \
+                 both directions together. Ratios are between measurements of one round.",
+        run: |context| gateway::rates(context, "P15"),
+    },
+    Spec {
+        id: "P16",
+        question: "What do an IPv6 underlay, two uplinks and flooding cost?",
+        method: "As P15, on a plain trunk. Over IPv6 the device also computes UDP checksums. With two uplinks it spreads \
+                 flows over both, and receives on one. Broadcasts have 64 bytes and go one way; the rate counts their \
+                 copies, 50 of each.",
+        run: |context| gateway::rates(context, "P16"),
+    },
+    Spec {
+        id: "P17",
+        question: "How fast is each kind of traffic alone?",
+        method: "As P15, on a plain trunk, with frames of 64 bytes unless stated. Between a VLAN and an access port they go \
+                 both ways, into or out of VXLAN one way. Half of the MACs are on each side.",
+        run: |context| gateway::rates(context, "P17"),
+    },
+    Spec {
+        id: "P18",
+        question: "How long does a frame take, beside the peers?",
+        method: "The traffic of P15 with 50 peers, on a plain trunk. A rate counts as without loss if, in one of three trials \
+                 of 100 ms, every frame arrives and the generator ends at most 1 ms behind. Each device is then loaded \
+                 with a part of its own rate. Latency counts from when a frame was due, and a percentile is the median of \
+                 nine runs of 100 ms, so that a stall of the machine spoils only one.",
+        run: gateway::latency,
+    },
+    Spec {
         id: "stages",
         question: "Where do the cycles of a frame go?",
         method: "In process as P2 and P3 (VXLAN over IPv4, 100 VLANs), with the clock read after each stage of each burst. \
@@ -233,7 +285,7 @@ pub fn rows() -> impl Iterator<Item = &'static str> {
 /// Runs the rows of a plan. `progress` is called with a message before each step.
 ///
 /// # Errors
-/// The folder cannot be written to.
+/// The folder cannot be written to, or has no result to update.
 pub fn run(plan: &Plan, folder: &Path, progress: &dyn Fn(&str)) -> io::Result<RunResult> {
     fs::create_dir_all(folder)?;
     let row = |spec: &Spec| {
@@ -257,6 +309,14 @@ pub fn run(plan: &Plan, folder: &Path, progress: &dyn Fn(&str)) -> io::Result<Ru
         ticks_per_second: clock::ticks_per_second(),
         rows: SPECS.iter().map(row).collect(),
     };
+    if plan.is_update {
+        let earlier: RunResult = serde_json::from_slice(&fs::read(folder.join("result.json"))?)?;
+        for row in earlier.rows {
+            if let Some(slot) = result.rows.iter_mut().find(|slot| slot.id == row.id) {
+                *slot = row;
+            }
+        }
+    }
     write(&result, folder)?;
     let context = Context { plan, isa: Isa::detect(), progress };
     for (index, spec) in SPECS.iter().enumerate().filter(|(_, spec)| plan.includes(spec.id)) {
@@ -265,12 +325,12 @@ pub fn run(plan: &Plan, folder: &Path, progress: &dyn Fn(&str)) -> io::Result<Ru
         let (status, figures) = match (spec.run)(&context) {
             Ok(figures) => (Status::Measured, figures),
             Err(RowError::Unavailable(why)) => (Status::NotRun(why), Vec::new()),
+            Err(RowError::WithFigures(why, figures)) => (Status::Failed(why), figures),
             Err(error) => (Status::Failed(error.to_string()), Vec::new()),
         };
         progress(&format!("{}: {status}", spec.id));
         if let Some(row) = result.rows.get_mut(index) {
-            (row.status, row.figures) = (status, figures);
-            row.seconds = clock.elapsed().as_secs_f64();
+            row.update(status, figures, clock.elapsed().as_secs_f64());
         }
         write(&result, folder)?;
     }

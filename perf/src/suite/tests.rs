@@ -1,4 +1,5 @@
 use super::*;
+use crate::stats::Summary;
 use crate::suite::figure::Unit;
 
 fn plan(rows: &[&str]) -> Plan {
@@ -6,6 +7,9 @@ fn plan(rows: &[&str]) -> Plan {
     Plan {
         size: Size::Smoke,
         rows,
+        cases: Vec::new(),
+        rounds: None,
+        is_update: false,
         devices: Vec::new(),
         peers: Vec::new(),
         sluiced: None,
@@ -30,7 +34,7 @@ fn in_process_benchmarks_produce_results_and_others_report_missing_programs() {
     assert_eq!(result.ending, Ending::Complete);
     for row in &result.rows {
         match row.id.as_str() {
-            "P1" | "P7" | "P9" | "P10" | "P12" | "P13" | "P14" => {
+            "P1" | "P7" | "P9" | "P10" | "P12" | "P13" | "P14" | "P15" | "P16" | "P17" | "P18" => {
                 let Status::NotRun(why) = &row.status else { panic!("{row:?}") };
                 assert!(why.ends_with("was not given"), "{row:?}");
             }
@@ -46,6 +50,19 @@ fn in_process_benchmarks_produce_results_and_others_report_missing_programs() {
     for file in ["figures.csv", "figures.md", "report.html", "summary.svg"] {
         assert!(folder.path().join(file).metadata().unwrap().len() > 500, "{file}");
     }
+}
+
+#[test]
+fn update_replaces_only_the_figures_that_were_measured_again() {
+    let folder = tempfile::tempdir().unwrap();
+    let figure = |at, value| Figure::new("Sluice", at, Unit::Times, Summary::of(vec![value]));
+    let mut earlier = run(&plan(&["P1"]), folder.path(), &|_| ()).unwrap();
+    earlier.rows[0].update(Status::Measured, vec![figure("a", 1.0), figure("b", 1.0)], 1.0);
+    earlier.rows[0].update(Status::Measured, vec![figure("a", 2.0)], 1.0);
+    write(&earlier, folder.path()).unwrap();
+    let updated = run(&Plan { is_update: true, ..plan(&["P1"]) }, folder.path(), &|_| ()).unwrap();
+    assert_eq!(updated.rows[0].figures, [figure("a", 2.0), figure("b", 1.0)]);
+    assert_eq!(updated.rows[0].status, Status::Measured);
 }
 
 #[test]
