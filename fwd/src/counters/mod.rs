@@ -8,6 +8,7 @@
 //! [`WorkerCounters::snapshot`] runs, the writer postpones publication. The writer does not wait: it keeps counting in
 //! private memory.
 
+mod journal;
 mod released;
 mod shared;
 mod slots;

@@ -131,6 +131,14 @@ impl WorkerCounters {
         }
     }
 
+    /// Extends the ports that readers copy to include `slot`. Only the writer may call this.
+    #[inline]
+    pub(super) fn mark_in_use(&self, slot: usize) {
+        if slot >= self.ports_in_use.load(Ordering::Relaxed) {
+            self.ports_in_use.store(slot + 1, Ordering::Relaxed);
+        }
+    }
+
     /// Returns all counters as of the end of one worker iteration. Waits at most for a publication in progress (a few
     /// dozen stores), never for the worker's next iteration.
     pub fn snapshot(&self) -> Snapshot {

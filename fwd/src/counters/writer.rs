@@ -5,6 +5,7 @@ use std::sync::atomic::{Ordering, fence};
 
 use bridge_model::catalog::reason::{DropReason, PuntReason};
 
+use super::journal::Journal;
 use super::shared::{VidBlock, WorkerCounters};
 use super::slots::{CounterLayout, PortSlot};
 use super::snapshot::Lost;
@@ -17,6 +18,8 @@ pub fn counters(layout: CounterLayout) -> (CounterWriter, Arc<WorkerCounters>) {
     let writer = CounterWriter {
         pending: (0..ports).map(|_| Pending::default()).collect(),
         changed: Vec::with_capacity(ports),
+        received: Journal::new(),
+        sent: Journal::new(),
         totals_changed: false,
         originated: 0,
         copied: 0,
@@ -64,6 +67,8 @@ pub struct CounterWriter {
     pending: Box<[Pending]>,
     /// Ports with unpublished counts, each listed once, so never longer than `pending`.
     changed: Vec<u16>,
+    received: Journal,
+    sent: Journal,
     totals_changed: bool,
     originated: u64,
     copied: u64,
@@ -101,6 +106,34 @@ impl CounterWriter {
         let port = self.port(slot);
         port.tx_frames += frames;
         port.tx_bytes += bytes;
+    }
+
+    /// Counts received frames of several ports. `describe` returns a frame's port and length.
+    #[inline]
+    pub(crate) fn count_rx_each<T: Copy>(
+        &mut self,
+        frames: &[T],
+        describe: impl Fn(T) -> (PortSlot, u64),
+    ) {
+        if !self.received.record(frames, &describe) {
+            for (slot, len) in frames.iter().copied().map(describe) {
+                self.count_rx(slot, 1, len);
+            }
+        }
+    }
+
+    /// Like [`count_rx_each`](Self::count_rx_each), for frames that a device accepted.
+    #[inline]
+    pub(crate) fn count_tx_each<T: Copy>(
+        &mut self,
+        frames: &[T],
+        describe: impl Fn(T) -> (PortSlot, u64),
+    ) {
+        if !self.sent.record(frames, &describe) {
+            for (slot, len) in frames.iter().copied().map(describe) {
+                self.count_tx(slot, 1, len);
+            }
+        }
     }
 
     /// Counts one dropped frame. Returns whether the control plane wants a sample of it.
@@ -203,7 +236,8 @@ impl CounterWriter {
     /// Returns whether everything is published.
     #[inline]
     pub(crate) fn publish(&mut self) -> bool {
-        if self.changed.is_empty() && !self.totals_changed {
+        let has_journal = !(self.received.is_empty() && self.sent.is_empty());
+        if self.changed.is_empty() && !self.totals_changed && !has_journal {
             return true;
         }
         if self.shared.readers.load(Ordering::Relaxed) != 0 {
@@ -213,19 +247,26 @@ impl CounterWriter {
         self.shared.sequence.store(sequence.wrapping_add(1), Ordering::Relaxed);
         fence(Ordering::Release);
         self.publish_totals();
+        if has_journal {
+            self.publish_journals();
+        }
         for slot in self.changed.drain(..) {
             let slot = usize::from(slot);
             if let (Some(pending), Some(shared)) =
                 (self.pending.get_mut(slot), self.shared.ports.get(slot))
             {
                 pending.publish(shared);
-                if slot >= self.shared.ports_in_use.load(Ordering::Relaxed) {
-                    self.shared.ports_in_use.store(slot + 1, Ordering::Relaxed);
-                }
+                self.shared.mark_in_use(slot);
             }
         }
         self.shared.sequence.store(sequence.wrapping_add(2), Ordering::Release);
         true
+    }
+
+    #[inline(never)]
+    fn publish_journals(&mut self) {
+        self.received.publish(&self.shared, |port| (&port.rx_frames, &port.rx_bytes));
+        self.sent.publish(&self.shared, |port| (&port.tx_frames, &port.tx_bytes));
     }
 
     fn publish_totals(&mut self) {

@@ -224,26 +224,24 @@ fn transmit<F>(frames: &mut FrameBurst<F>, mut offer: impl FnMut(&mut FrameBurst
     frames.len()
 }
 
-/// Counts sent frames, in bulk if they share their counters or at least their port.
+/// Counts sent frames, in bulk for a port or a VID that they all share.
 #[inline]
 fn count_sent(counters: &mut CounterWriter, tx_metas: &[TxMeta]) {
     let Some(first) = tx_metas.first() else { return };
     // A burst usually has one port and often one VID, which vector code detects quickly.
     let (differ, len) = first.compare(tx_metas);
     let frames = tx_metas.len() as u64;
-    if differ == 0 {
+    if differ >> 32 == 0 {
         counters.count_tx(first.port(), frames, len);
-        counters.vids().count_tx(first.vid_counter(), frames, len);
-    } else if differ >> 32 == 0 {
-        counters.count_tx(first.port(), frames, len);
-        let vids = counters.vids();
-        for tx_meta in tx_metas {
-            vids.count_tx(tx_meta.vid_counter(), 1, tx_meta.frame_len());
-        }
+    } else {
+        counters.count_tx_each(tx_metas, |tx_meta| (tx_meta.port(), tx_meta.frame_len()));
+    }
+    let vids = counters.vids();
+    if differ << 32 == 0 {
+        vids.count_tx(first.vid_counter(), frames, len);
     } else {
         for tx_meta in tx_metas {
-            counters.count_tx(tx_meta.port(), 1, tx_meta.frame_len());
-            counters.vids().count_tx(tx_meta.vid_counter(), 1, tx_meta.frame_len());
+            vids.count_tx(tx_meta.vid_counter(), 1, tx_meta.frame_len());
         }
     }
 }

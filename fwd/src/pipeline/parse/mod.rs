@@ -189,9 +189,8 @@ pub(super) fn count_received(
             sum(rx_metas, count, RxMeta::wire_len),
         );
     }
-    for rx_meta in rx_metas.iter().take(count) {
-        counters.count_rx(port(*rx_meta), 1, rx_meta.wire_len());
-    }
+    let rx_metas = &rx_metas[..count.min(BURST)];
+    counters.count_rx_each(rx_metas, |rx_meta| (port(rx_meta), rx_meta.wire_len()));
 }
 
 /// Runs the fast path for one frame. Returns false and stores nothing if the frame needs [`admit`].
