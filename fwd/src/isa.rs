@@ -1,5 +1,5 @@
-//! Reads the time stamp counter. For per-instruction-set burst code, see [`crate::mac::Isa::run`].
-#![allow(unsafe_code, reason = "the time stamp counter has no safe form")]
+//! Single instructions that Rust has no safe form of. For per-instruction-set burst code, see [`crate::mac::Isa::run`].
+#![allow(unsafe_code, reason = "the time stamp counter and prefetch have no safe form")]
 
 /// The processor's time stamp counter, read after everything before it has finished. For
 /// measurements and for the clock that workers pass in.
@@ -9,4 +9,23 @@ pub fn time_stamp() -> u64 {
     let mut processor = 0;
     // SAFETY: every x86_64 processor that this runs on has RDTSCP; it writes to `processor` only.
     unsafe { std::arch::x86_64::__rdtscp(&raw mut processor) }
+}
+
+/// Requests the cache line before a frame, and the frame's first line, for writing. Stores retire in order, so tunnel
+/// headers would otherwise wait for one miss after the other.
+#[inline]
+pub(crate) fn prefetch_header_room(frame: &[u8]) {
+    #[cfg(all(target_arch = "x86_64", not(loom), not(miri)))]
+    // SAFETY: a prefetch is a hint that neither faults nor changes memory. Processors without PREFETCHW execute it as a
+    // NOP.
+    unsafe {
+        std::arch::asm!(
+            "prefetchw [{frame} - 64]",
+            "prefetchw [{frame}]",
+            frame = in(reg) frame.as_ptr(),
+            options(nostack, preserves_flags, readonly),
+        );
+    }
+    #[cfg(not(all(target_arch = "x86_64", not(loom), not(miri))))]
+    let _ = frame;
 }

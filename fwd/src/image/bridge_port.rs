@@ -3,7 +3,7 @@
 use bridge_model::compile::{HostView, Redirect, TUNNEL_GROUP};
 use bridge_model::types::{InterfaceId, SegmentId, Tpid, VlanId, Vni};
 use wire::ethernet::{ADDRESSES_LEN, HEADER_LEN, has_tag_at};
-use wire::tunnel::{Mark, VXLAN_FLAG_VNI};
+use wire::tunnel::Mark;
 
 use super::{ClassEntry, WideClass};
 use crate::counters::{PortSlot, WITHOUT_LEASE};
@@ -254,12 +254,6 @@ impl WideBridgePort {
     pub(crate) const fn tag(self, tci: u16) -> u64 {
         let tpid = if self.0[0] & 1 << 12 == 0 { 0x0081 } else { 0xa888 };
         tpid | (self.0[0] & 0xfff | tci as u64 & 0xf000).swap_bytes() >> 32
-    }
-
-    /// For a tunnel, returns the VXLAN header for a frame of `class`, as a little-endian word.
-    #[inline]
-    pub(crate) const fn vxlan_word(self, class: WideClass) -> u64 {
-        ((self.0[0] & 0xff_ffff) << 8 | class.mark()).swap_bytes() | VXLAN_FLAG_VNI as u64
     }
 
     /// Returns a key that is equal for bridge ports that one egress loop can process together: plain interfaces that

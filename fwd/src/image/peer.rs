@@ -1,6 +1,7 @@
 //! Tunnel peers and their precomputed encapsulation headers.
 
 use std::net::IpAddr;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bridge_model::compile::{Encapsulation, PathTable, PeerTable, UnderlayLinkTable};
@@ -14,8 +15,9 @@ use crate::counters::PortSlot;
 use crate::lag::AtomicLag;
 use crate::underlay::{AtomicPeer, PathAddress, UnderlayRegistry};
 
-/// Length of the longest header in bytes: Ethernet with a tag, IPv6, UDP, VXLAN.
-pub(crate) const MAX_HEADER: usize = 18 + 40 + 8 + 8;
+/// Length of the longest [template](Format::template_range) in bytes.
+const MAX_TEMPLATE: usize = Format::VxlanV6Tagged.template_range().end - MAC_LEN;
+const MAC_LEN: usize = 6;
 
 /// The layout of the outer headers: tunnel kind, IP version, and whether there is a VLAN tag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,23 +46,59 @@ impl Format {
         }
     }
 
-    /// Length of the outer headers in bytes.
-    pub(crate) const fn header_len(self) -> usize {
+    /// Calls `work` with this format as a constant. If `work` is inlined, it is compiled once for each format.
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "the constants must reach the caller's closure")]
+    pub(crate) fn specialise<R>(self, work: impl FnOnce(Self) -> R) -> R {
         match self {
-            Self::VxlanV4 => 14 + 20 + 8 + 8,
-            Self::VxlanV4Tagged => 18 + 20 + 8 + 8,
-            Self::VxlanV6 => 14 + 40 + 8 + 8,
-            Self::VxlanV6Tagged => 18 + 40 + 8 + 8,
-            Self::GreV4 => 14 + 20 + 8,
-            Self::GreV4Tagged => 18 + 20 + 8,
-            Self::GreV6 => 14 + 40 + 8,
-            Self::GreV6Tagged => 18 + 40 + 8,
+            Self::VxlanV4 => work(Self::VxlanV4),
+            Self::VxlanV4Tagged => work(Self::VxlanV4Tagged),
+            Self::VxlanV6 => work(Self::VxlanV6),
+            Self::VxlanV6Tagged => work(Self::VxlanV6Tagged),
+            Self::GreV4 => work(Self::GreV4),
+            Self::GreV4Tagged => work(Self::GreV4Tagged),
+            Self::GreV6 => work(Self::GreV6),
+            Self::GreV6Tagged => work(Self::GreV6Tagged),
         }
+    }
+
+    #[inline]
+    pub(crate) const fn is_vxlan(self) -> bool {
+        matches!(self, Self::VxlanV4 | Self::VxlanV4Tagged | Self::VxlanV6 | Self::VxlanV6Tagged)
+    }
+
+    #[inline]
+    pub(crate) const fn is_ipv4(self) -> bool {
+        matches!(self, Self::VxlanV4 | Self::VxlanV4Tagged | Self::GreV4 | Self::GreV4Tagged)
+    }
+
+    /// Length of the outer Ethernet header in bytes.
+    #[inline]
+    pub(crate) const fn ip_offset(self) -> usize {
+        if matches!(self, Self::VxlanV4 | Self::VxlanV6 | Self::GreV4 | Self::GreV6) {
+            14
+        } else {
+            18
+        }
+    }
+
+    /// Length of the outer headers in bytes.
+    #[inline]
+    pub(crate) const fn header_len(self) -> usize {
+        let ip = if self.is_ipv4() { 20 } else { 40 };
+        self.ip_offset() + ip + if self.is_vxlan() { 8 + 8 } else { 8 }
+    }
+
+    /// The bytes of the headers that a path's template holds: from the source MAC to the UDP ports, or to the protocol
+    /// field of GRE. Over untagged IPv4 they fill one 32-byte vector.
+    #[inline]
+    pub(crate) const fn template_range(self) -> Range<usize> {
+        MAC_LEN..self.header_len() - if self.is_vxlan() { 4 + 8 } else { 4 }
     }
 }
 
-/// A peer as the packet path reads it. A frame touches this cache line, one path (two lines), and the atomic peer and
-/// next hop state.
+/// A peer as the packet path reads it. A frame touches this cache line, one path (one line over IPv4, two over
+/// IPv6), and the atomic peer and next hop state.
 #[derive(Debug)]
 #[repr(align(64))]
 pub(crate) struct PeerImage {
@@ -71,9 +109,6 @@ pub(crate) struct PeerImage {
     pub(crate) slot: PortSlot,
     /// The longest inner frame, in bytes.
     pub(crate) max_frame: u16,
-    /// The longest inner frame for the plain encapsulation path: `max_frame` for VXLAN over IPv4 whose headers depend
-    /// only on the frame's length and flow hash, otherwise 0.
-    pub(crate) max_plain_frame: u16,
     /// Mask of the DSCP and ECN bits that are copied from the inner packet.
     pub(crate) copied_class: u8,
     /// The outer UDP checksum is computed.
@@ -82,6 +117,8 @@ pub(crate) struct PeerImage {
     mark_mask: u8,
     /// The sum of the addresses and the protocol of the UDP pseudo header, not folded.
     pub(crate) pseudo_sum: u32,
+    /// `pseudo_sum` plus the words of the UDP and VXLAN headers that are the same for every frame.
+    pub(crate) udp_sum: u32,
     /// Determines which oversized frames are fragmented. The fields below are read only for oversized frames.
     pub(crate) fragmentation: Fragmentation,
     /// The largest outer packet, in bytes.
@@ -101,28 +138,26 @@ const _: () = assert!(size_of::<PeerImage>() == 64, "one cache line");
 #[derive(Debug)]
 #[repr(C, align(64))]
 pub(crate) struct PathImage {
-    /// The header template. These fields are zero: destination MAC, lengths, checksums, UDP source port, flow label,
-    /// VNI, ECN, and a copied DSCP.
-    pub(crate) header: [u8; MAX_HEADER],
-    /// The egress interface, unless the path is on a LAG.
-    pub(crate) interface: InterfaceId,
-    /// The sum of the words of the IPv4 header, not folded.
-    pub(crate) ip_sum: u32,
     /// The next hop's MAC, while the path can be used.
     pub(crate) next_hop: Arc<PathAddress>,
-    pub(crate) format: Format,
-    /// The checksum of the template's IPv4 header, as a little-endian word.
-    pub(crate) ip_checksum: u16,
     /// The LAG that carries the path's link.
     lag: Option<Arc<AtomicLag>>,
+    /// The egress interface, unless the path is on a LAG.
+    interface: InterfaceId,
+    /// The checksum of the template's IPv4 header.
+    pub(crate) ip_checksum: u16,
+    pub(crate) format: Format,
+    /// [Part of the headers](Format::template_range). These fields are zero: IP length and checksum, UDP source port,
+    /// flow label, ECN, and a copied DSCP.
+    pub(crate) template: [u8; MAX_TEMPLATE],
 }
 
-const _: () = assert!(size_of::<PathImage>() == 128, "two cache lines");
-
-/// Whether the peer uses VXLAN over IPv4, which has dedicated burst loops.
-pub(super) fn is_vxlan_v4(peer: &PeerTable) -> bool {
-    peer.remote.is_ipv4() && peer.encapsulation != Encapsulation::Gre
-}
+const _: () = assert!(
+    std::mem::offset_of!(PathImage, template) + Format::VxlanV4Tagged.template_range().end
+        - MAC_LEN
+        <= 64,
+    "one cache line for IPv4"
+);
 
 impl PeerImage {
     /// Encodes a peer whose frames are counted for `slot`. `link` looks up an underlay link and its LAG. Returns `None`
@@ -146,17 +181,20 @@ impl PeerImage {
         let copied_class = dscp_bits | if peer.ecn { 3 } else { 0 };
         let udp_checksum =
             matches!(peer.encapsulation, Encapsulation::Vxlan { checksum: true, .. });
-        let is_plain = is_vxlan_v4(peer) && copied_class == 0 && !udp_checksum;
+        let port = match peer.encapsulation {
+            Encapsulation::Vxlan { port, .. } => port,
+            Encapsulation::Gre => 0,
+        };
         Some(Self {
             paths,
             state: registry.peer(&peer.name),
             slot,
             max_frame: peer.max_frame(),
-            max_plain_frame: if is_plain { peer.max_frame() } else { 0 },
             copied_class,
             mark_mask: if peer.is_host { u8::MAX } else { 0 },
             udp_checksum,
             pseudo_sum: sum.0,
+            udp_sum: sum.0 + u32::from(port) + (u32::from(VXLAN_FLAG_VNI) << 8),
             fragmentation: peer.fragmentation,
             mtu: peer.mtu,
             overhead: peer.overhead(),
@@ -171,22 +209,16 @@ impl PeerImage {
         self.mark_mask != 0
     }
 
-    /// Returns the tunnel key for this peer: `mark:8 | VNI:24`.
+    /// Returns the mark to send to this peer.
     #[inline]
-    pub(crate) fn key(&self, vni: u32, mark: Mark) -> u32 {
-        vni | u32::from(mark.0 & self.mark_mask) << 24
+    pub(crate) const fn mark(&self, mark: Mark) -> Mark {
+        Mark(mark.0 & self.mark_mask)
     }
 
-    /// Masks the mark in a [VXLAN header word](super::WideBridgePort::vxlan_word) for this peer.
+    /// Returns the index of the path for a flow hash, which is out of range if there is no route.
     #[inline]
-    pub(crate) fn vxlan_word(&self, word: u64) -> u64 {
-        word & (u64::from(self.mark_mask) << 56 | u64::MAX >> 8)
-    }
-
-    /// Selects the path for a flow hash; `None` if there is no route.
-    #[inline]
-    pub(crate) fn path(&self, hash: u16) -> Option<&PathImage> {
-        self.paths.get((usize::from(hash) * self.paths.len()) >> 16)
+    pub(crate) fn path_index(&self, hash: u16) -> usize {
+        (usize::from(hash) * self.paths.len()) >> 16
     }
 
     #[inline]
@@ -209,8 +241,7 @@ impl PathImage {
         (link, lag): (&UnderlayLinkTable, Option<Arc<AtomicLag>>),
         registry: &UnderlayRegistry,
     ) -> Option<Self> {
-        let mut header = Vec::with_capacity(MAX_HEADER);
-        header.extend([0; 6]);
+        let mut header = Vec::with_capacity(MAX_TEMPLATE);
         header.extend(link.mac.octets());
         if let Some(vlan) = link.vlan {
             header.extend([0x81, 0]);
@@ -243,30 +274,24 @@ impl PathImage {
             }
             _ => return None,
         }
-        let mut sum = WordSum::default();
-        sum.add_bytes(header.get(ip_at..)?);
-        let ip_checksum = checksum::internet(header.get(ip_at..)?).swap_bytes();
+        let ip_checksum = checksum::internet(header.get(ip_at..)?);
         match peer.encapsulation {
             Encapsulation::Vxlan { port, .. } => {
                 header.extend([0, 0]);
                 header.extend(port.to_be_bytes());
-                header.extend([0; 4]);
-                header.extend([VXLAN_FLAG_VNI, 0, 0, 0, 0, 0, 0, 0]);
             }
             Encapsulation::Gre => {
                 header.extend(GRE_FLAG_KEY.to_be_bytes());
                 header.extend(GRE_ETHERNET.to_be_bytes());
-                header.extend([0; 4]);
             }
         }
         let family = IpFamily::of(&peer.remote);
         let format = Format::of(peer.encapsulation, family, link.vlan.is_some());
-        debug_assert_eq!(header.len(), format.header_len(), "what the format says");
-        header.resize(MAX_HEADER, 0);
+        debug_assert_eq!(header.len(), format.template_range().len(), "what the format says");
+        header.resize(MAX_TEMPLATE, 0);
         Some(Self {
-            header: header.try_into().ok()?,
+            template: header.try_into().ok()?,
             interface: link.interface,
-            ip_sum: sum.0,
             next_hop: registry.next_hop((link.interface, link.vlan, path.next_hop)).path(peer),
             format,
             ip_checksum,

@@ -56,8 +56,6 @@ pub(crate) struct UnderlayImage {
     vxlan_ports: Box<[u16]>,
     /// Whether some peer uses a tunnel format, indexed by "is IPv6" and "is GRE".
     formats: [[bool; 2]; 2],
-    /// Some link is on a LAG.
-    pub(crate) has_lag: bool,
     /// Actions for reserved destinations inside tunnels.
     pub(crate) reserved: Option<Box<ReservedImage>>,
     pub(crate) groups: Arc<GroupsImage>,
@@ -244,7 +242,6 @@ impl UnderlayImage {
             segments,
             vxlan_ports: vxlan_ports.into(),
             formats: formats(table.peers.iter()),
-            has_lag: table.links.iter().any(|link| lags.of(link.interface).is_some()),
             reserved,
             groups,
         })

@@ -89,7 +89,7 @@ impl<I: Io> Burst for BurstJob<'_, I> {
                 egress.forward_burst(io, frames, &scratch.rx_metas, *to, &ingress);
                 return Pause::NONE;
             }
-            ready = store_single_target(image, frames, scratch, (bridge_port, to), longest);
+            ready = store_single_target(kernel, image, frames, scratch, (bridge_port, to), longest);
             all
         } else {
             let mut stage = SlowLookup::new(image, interface, storm, learn, egress, &ingress);
@@ -112,9 +112,11 @@ impl<I: Io> Burst for BurstJob<'_, I> {
         };
         if ready == Lanes::NONE && waiting != Lanes::NONE {
             let offloads = |port, egress_if| egress.offloads(io, port, egress_if);
-            ready = rewrite_burst(image, frames, scratch, waiting, offloads);
+            ready = rewrite_burst(kernel, image, frames, scratch, waiting, offloads);
         }
-        if ready != all || !egress.send_ready(io, frames, scratch, now) {
+        if ready == all {
+            egress.queue_burst(io, frames, scratch, now);
+        } else {
             send_each(egress, io, (image, storm), (frames, scratch), (ready, counted), &ingress);
         }
         Pause::NONE
@@ -143,7 +145,8 @@ fn classify<K: Kernel, F: Frame>(
 /// Stores the egress bridge port that all frames share. Rewrites them at once for a LAG, and returns those rewritten.
 #[inline(always)]
 #[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
-fn store_single_target<F: Frame>(
+fn store_single_target<K: Kernel, F: Frame>(
+    kernel: K,
     image: &Image,
     frames: &mut [F],
     scratch: &mut Scratch,
@@ -153,7 +156,7 @@ fn store_single_target<F: Frame>(
     let (count, mut ready) = (frames.len().min(BURST), Lanes::NONE);
     fill(&mut scratch.actions, count, Action::send(bridge_port));
     if let Some((lag, longest)) = image.lag(to).zip(longest) {
-        ready = rewrite_burst_for_lag((lag, to), frames, scratch, longest);
+        ready = rewrite_burst_for_lag(kernel, (lag, to), frames, scratch, longest);
     }
     if ready == Lanes::NONE {
         scratch.bridge_ports.fill(count, to.wide().0);
@@ -208,6 +211,7 @@ fn send_each<I: Io>(
                 to,
                 ingress,
                 flow: None,
+                payload_sum: None,
                 delivery: Delivery::Unicast,
             };
             egress.forward_slow(io, frame, &out);

@@ -130,6 +130,7 @@ impl<F: Frame> Worker<F> {
                 ProtocolSender::new(parts.protocol, parts.interfaces, parts.ticks_per_second),
                 parts.samples,
                 deadline,
+                parts.isa,
                 parts.ticks_per_second,
             ),
             scratch: Box::new(Scratch::new()),
@@ -302,6 +303,7 @@ impl<F: Frame> Worker<F> {
             to,
             ingress,
             flow: None,
+            payload_sum: None,
             delivery: Delivery::Injected,
         };
         self.egress.forward_slow(io, frame, &out);

@@ -5,6 +5,7 @@ use arrayvec::ArrayVec;
 use bridge_model::catalog::reason::{DropReason, PuntReason};
 use bridge_model::types::{InterfaceId, UnderlayId};
 
+use super::encap::Flow;
 use super::lanes::{all_equal, fill, fold};
 use super::parse::{Control, Parsed, RxMeta, Selector};
 use crate::counters::TxMeta;
@@ -93,7 +94,7 @@ const WORDS: usize = 10;
 #[derive(Debug)]
 #[repr(C, align(64))]
 pub(super) struct Scratch {
-    /// Raw header words of the frames; `lens` holds their lengths. Stage 5 reuses these for outer header fields.
+    /// Raw header words of the frames; `lens` holds their lengths.
     pub(super) words: [[u64; BURST]; WORDS],
     pub(super) lens: [u64; BURST],
     pub(super) selectors: [Selector; BURST],
@@ -115,8 +116,8 @@ pub(super) struct Scratch {
     pub(super) found: [u64; BURST],
     /// The egress bridge ports.
     pub(super) bridge_ports: Pairs,
-    /// The flow hashes of frames to be encapsulated.
-    pub(super) flows: [u64; BURST],
+    /// The flows of frames that leave by a tunnel or a LAG.
+    pub(super) flows: [Flow; BURST],
     /// The tag to push, in wire order, for frames that get one tag.
     pub(super) tags: [u64; BURST],
     /// The TX metadata of rewritten frames. `egress_ifs` holds their egress interfaces.
@@ -145,7 +146,7 @@ impl Scratch {
             candidates: [Candidate::default(); BURST],
             found: [0; BURST],
             bridge_ports: Pairs([[0; BURST]; 2]),
-            flows: [0; BURST],
+            flows: [Flow::default(); BURST],
             tags: [0; BURST],
             tx_metas: [TxMeta::default(); BURST],
             egress_ifs: [InterfaceId(0); BURST],

@@ -1,4 +1,4 @@
-//! Egress of a whole burst to a single destination.
+//! Egress of a whole burst.
 
 use arrayvec::ArrayVec;
 use bridge_model::catalog::reason::DropReason;
@@ -49,28 +49,40 @@ impl<F: Frame> Egress<F> {
         }
     }
 
-    /// Queues a burst of rewritten frames if they all leave by one device. Otherwise returns false and changes nothing.
+    /// Queues a burst of rewritten frames, as a whole if they all leave by one device.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
-    pub(in crate::pipeline) fn send_ready<I: Io<Frame = F>>(
+    pub(in crate::pipeline) fn queue_burst<I: Io<Frame = F>>(
         &mut self,
         io: &mut I,
         frames: &mut FrameBurst<F>,
         scratch: &Scratch,
         now: u64,
-    ) -> bool {
-        let first = scratch.egress_ifs[0];
-        if !all_equal(&scratch.egress_ifs, frames.len(), |egress_if| egress_if.0) {
-            return false;
-        }
-        let Some(tx_buffer) = self.reserve(io, first, frames.len(), now) else { return false };
+    ) {
+        let is_one = all_equal(&scratch.egress_ifs, frames.len(), |egress_if| egress_if.0);
+        let tx_buffer =
+            if is_one { self.reserve(io, scratch.egress_ifs[0], frames.len(), now) } else { None };
+        let Some(tx_buffer) = tx_buffer else { return self.scatter(io, frames, scratch, now) };
         let queue = &mut tx_buffer.data;
         let tx_metas = queue.tx_metas[queue.frames.len()..].iter_mut();
         tx_metas
             .zip(&scratch.tx_metas[..frames.len()])
             .for_each(|(slot, tx_meta)| *slot = *tx_meta);
         append(&mut queue.frames, frames);
-        true
+    }
+
+    /// Queues rewritten frames for several devices. A frame's device selects an address, not a branch.
+    #[inline(never)]
+    fn scatter<I: Io<Frame = F>>(
+        &mut self,
+        io: &mut I,
+        frames: &mut FrameBurst<F>,
+        scratch: &Scratch,
+        now: u64,
+    ) {
+        for (index, frame) in (0..BURST).zip(frames.drain(..)) {
+            self.queue(io, frame, scratch.tx_metas[index], scratch.egress_ifs[index], now);
+        }
     }
 
     /// Counts in bulk the frames dropped by storm control (`refused`) that have the same reason and port as the first.

@@ -16,13 +16,14 @@ use wire::tunnel::Mark;
 use super::capture::Taps;
 use super::control::{ProtocolSender, TokenBucket};
 use super::decap::Reassembly;
-use super::encap::{Flow, PACKETS_PER_SECOND, flow_of};
+use super::encap::{Flow, PACKETS_PER_SECOND};
 use super::parse::{Parsed, RxMeta};
 use super::rewrite::{fits, rewrite};
 use crate::counters::{CounterWriter, PortSlot, TxMeta, WITHOUT_LEASE};
 use crate::events::DropSample;
 use crate::frame::{BURST, Frame, FrameBurst, Io};
 use crate::image::{BridgePortImage, ClassEntry, Image};
+use crate::mac::Isa;
 use crate::storm::{StormBuckets, StormDirection, StormKind};
 
 pub(super) use bulk::retag_burst;
@@ -95,6 +96,8 @@ pub(super) struct Outgoing<'i> {
     pub(super) ingress: &'i Ingress,
     /// The flow hash, if already computed.
     pub(super) flow: Option<Flow>,
+    /// The sum of the frame from its `EtherType` on, if already computed for a UDP checksum.
+    pub(super) payload_sum: Option<u64>,
     pub(super) delivery: Delivery,
 }
 
@@ -132,6 +135,8 @@ pub(super) struct Egress<F> {
     pub(super) fragment_limit: TokenBucket,
     pub(super) reassembly: Box<Reassembly>,
     pub(super) taps: Taps,
+    /// The instruction set for checksums of single frames.
+    pub(super) isa: Isa,
     samples: Producer<DropSample>,
     tx_buffers: Box<[TxBuffer<F>]>,
     /// The interfaces with a non-empty TX buffer, each listed once.
@@ -147,6 +152,7 @@ impl<F: Frame> Egress<F> {
         protocol: ProtocolSender,
         samples: Producer<DropSample>,
         deadline: ForwardingDeadline,
+        isa: Isa,
         ticks_per_second: u64,
     ) -> Self {
         let tx_buffer =
@@ -158,6 +164,7 @@ impl<F: Frame> Egress<F> {
             fragment_limit: TokenBucket::new(PACKETS_PER_SECOND, ticks_per_second),
             reassembly: Box::new(Reassembly::new(ticks_per_second)),
             taps: Taps::default(),
+            isa,
             samples,
             tx_buffers: (0..interfaces).map(tx_buffer).collect(),
             pending: Vec::with_capacity(interfaces),
@@ -380,8 +387,16 @@ impl<F: Frame> Egress<F> {
         }
         let class = &parsed.class;
         let to = &BridgePortImage::UNUSED;
-        let mut out =
-            Outgoing { image, rx_meta, class, to, ingress, flow: None, delivery: Delivery::Flood };
+        let mut out = Outgoing {
+            image,
+            rx_meta,
+            class,
+            to,
+            ingress,
+            flow: None,
+            payload_sum: None,
+            delivery: Delivery::Flood,
+        };
         let mut pending = None;
         for bridge_port in image.flood_targets(*class, parsed.flood_list()) {
             let Some(to) = pending.replace(bridge_port) else { continue };
@@ -416,7 +431,6 @@ impl<F: Frame> Egress<F> {
             return self.forward_copy_to_lag(io, frame, lag, out);
         }
         if !to.is_local() {
-            out.flow.get_or_insert_with(|| flow_of(frame, rx_meta.pop()));
             return self.forward_copy_to_tunnel(io, frame, out);
         }
         self.counters.count_copies(1);

@@ -81,16 +81,17 @@ impl<F: Frame> Egress<F> {
         let (rx_meta, class) =
             (parsed.rx_meta, &ClassEntry { mark: Mark::REDIRECTED, ..parsed.class });
         for to in siblings(image, parsed) {
-            let out = Outgoing {
+            let mut out = Outgoing {
                 image,
                 rx_meta,
                 class,
                 to,
                 ingress,
                 flow: None,
+                payload_sum: None,
                 delivery: Delivery::Flood,
             };
-            self.forward_copy_to_tunnel(io, frame, &out);
+            self.forward_copy_to_tunnel(io, frame, &mut out);
         }
     }
 
@@ -113,6 +114,7 @@ impl<F: Frame> Egress<F> {
                 to,
                 ingress,
                 flow: None,
+                payload_sum: None,
                 delivery: Delivery::Unicast,
             };
             return self.forward_to_tunnel(io, frame, &out);

@@ -1,212 +1,196 @@
-//! Stage 5 in bulk: encapsulation of known unicast frames.
+//! Stage 5 in bulk: encapsulation of known unicast frames, for any mix of peers, paths and tunnel settings.
 //!
-//! The common tunnel is VXLAN over IPv4, whose headers depend only on a frame's length and flow hash. Vector code
-//! computes those fields for the burst, so each frame's headers take a few stores.
-#![expect(clippy::inline_always, reason = "compiled for each instruction set and each change")]
+//! One loop hashes the flows. A second finds each frame's route and writes its headers. It is compiled for each header
+//! format, so that offsets are constants, and runs once for each format that the burst needs. Checksums of short
+//! frames are computed there too; the payloads of longer ones are prefetched and summed in a last loop.
+#![expect(clippy::inline_always, reason = "compiled for each instruction set and each format")]
 
 use bridge_model::types::InterfaceId;
 use wire::ethernet::{ADDRESSES_LEN, MIN_FRAME_LEN};
-use wire::inner::source_port;
-use wire::ip::IPV4_HEADER_LEN;
 
-use super::encap_for_peer;
-use super::headers::Flow;
+use super::flow::hash_flows;
+use super::headers::{Route, add_payload_sum, clamp_inner_mss, pad};
+use crate::checksum::{prefetch, sum};
 use crate::counters::{PortSlot, TxMeta};
 use crate::frame::Frame;
-use crate::image::{Format, Image, PathImage, PeerImage};
-use crate::pipeline::egress::len_u16;
-use crate::pipeline::lanes::{Lanes, all_equal, for_lanes};
-use crate::pipeline::parse::load_le64;
-use crate::pipeline::rewrite::with_flows;
+use crate::image::{Format, Image, PeerImage};
+use crate::isa::prefetch_header_room;
+use crate::mac::Kernel;
+use crate::pipeline::lanes::Lanes;
 use crate::pipeline::scratch::Scratch;
 
-const VXLAN_V4: usize = IPV4_HEADER_LEN + 16;
-const UNTAGGED: usize = Format::VxlanV4.header_len();
-const TAGGED: usize = Format::VxlanV4Tagged.header_len();
+/// The longest payload, in bytes, that is summed along with its headers. The flow hash has brought most of it into the
+/// cache.
+const SHORT_PAYLOAD: usize = 64;
 
-/// Encapsulates frames that have the same popped tags and MSS clamping as frame `first`. Returns those that are ready
-/// to send.
+/// Encapsulates the frames of `lanes`, which must agree in popped tags and MSS clamping. Returns those that are ready
+/// to send. `offloads` is [`Egress::offloads`](super::Egress::offloads).
 #[inline(always)]
-pub(in crate::pipeline) fn encap_burst<F: Frame>(
-    image: &Image,
-    frames: &mut [F],
-    scratch: &mut Scratch,
-    lanes: Lanes,
-    first: usize,
-    offloads: impl Fn(PortSlot, InterfaceId) -> bool + Copy,
-) -> Lanes {
-    let to = scratch.bridge_port(first).image();
-    let plain = image.peer(&to).filter(|(peer, _)| peer.max_plain_frame > 0 && !to.push.clamps());
-    let done = match (plain, scratch.rx_metas[first].pop()) {
-        (Some((peer, _)), 0) => encap_vxlan_v4::<F, 0>(image, peer, frames, scratch, lanes),
-        (Some((peer, _)), 4) => encap_vxlan_v4::<F, 4>(image, peer, frames, scratch, lanes),
-        _ => Lanes::NONE,
-    };
-    if done == lanes {
-        done
-    } else {
-        done | encap_each(image, frames, scratch, lanes - done, offloads)
-    }
-}
-
-#[inline(never)]
-fn encap_each<F: Frame>(
+pub(in crate::pipeline) fn encap_burst<K: Kernel, F: Frame>(
+    kernel: K,
     image: &Image,
     frames: &mut [F],
     scratch: &mut Scratch,
     lanes: Lanes,
     offloads: impl Fn(PortSlot, InterfaceId) -> bool + Copy,
 ) -> Lanes {
-    lanes.retain(|index| {
-        let Some(frame) = frames.get_mut(index) else { return false };
-        let (to, class) = (scratch.bridge_port(index).image(), scratch.class(index).entry());
-        let pop = scratch.rx_metas[index].pop();
-        let flow = Flow::of(frame.bytes(), pop);
-        let fid_mark = (class.word.fid(), class.mark);
-        let Ok(egress_if) = encap_for_peer(image, frame, (pop, flow), fid_mark, &to, offloads)
-        else {
-            return false;
-        };
-        scratch.egress_ifs[index] = egress_if;
-        scratch.tx_metas[index] = TxMeta::new(to.counters(), len_u16(frame));
-        true
-    })
-}
-
-/// The fast path for VXLAN over IPv4. `peer` is the peer of the first frame.
-#[inline(always)]
-fn encap_vxlan_v4<F: Frame, const POP: usize>(
-    image: &Image,
-    peer: &PeerImage,
-    frames: &mut [F],
-    scratch: &mut Scratch,
-    lanes: Lanes,
-) -> Lanes {
-    hash_flows::<F, POP>(frames, scratch, lanes);
-    for_lanes(
-        frames.len(),
+    kernel.outlined(
         #[inline(always)]
-        |index| {
-            let packet = scratch.lens[index].wrapping_add((VXLAN_V4 - POP) as u64);
-            let datagram = packet.wrapping_sub(IPV4_HEADER_LEN as u64);
-            let port = source_port((scratch.flows[index] & 0xffff) as u16);
-            let key = scratch.bridge_port(index).vxlan_word(scratch.class(index));
-            let [lengths, udp, vxlan, ..] = &mut scratch.words;
-            lengths[index] = packet.swap_bytes() >> 48;
-            udp[index] = (u64::from(port) << 48 | (datagram & 0xffff) << 16).swap_bytes();
-            vxlan[index] = key;
+        || prepare(frames, scratch, lanes),
+    );
+    let (mut ready, mut untried, mut tried_formats) = (Lanes::NONE, lanes, 0_u8);
+    while let Some(index) = untried.pop() {
+        let Some(route) = find_route(&image.peers, scratch, index, 0) else { continue };
+        let format = route.path.format;
+        if tried_formats & 1 << format as u8 != 0 {
+            continue;
+        }
+        tried_formats |= 1 << format as u8;
+        let (peers, waiting) = (&*image.peers, lanes - ready);
+        let done = kernel.outlined(
+            #[inline(always)]
+            || {
+                format.specialise(
+                    #[inline(always)]
+                    |format| encap_as(kernel, (peers, format), frames, scratch, waiting, offloads),
+                )
+            },
+        );
+        if scratch.bridge_port(index).image().push.clamps() {
+            clamp_each(image, format, frames, scratch, done);
+        }
+        (ready, untried) = (ready | done, untried - done);
+    }
+    ready
+}
+
+/// Hashes the flows, and pads the frames that are too short without their tags.
+#[inline(always)]
+fn prepare<F: Frame>(frames: &mut [F], scratch: &mut Scratch, lanes: Lanes) {
+    let Some(first) = lanes.first() else { return };
+    let (pop, lens) = (scratch.rx_metas[first].pop(), &mut scratch.lens);
+    hash_flows(
+        frames,
+        (lanes, pop),
+        &mut scratch.flows,
+        #[inline(always)]
+        |index, frame| {
+            lens[index] = frame.pkt_len() as u64;
+            prefetch_header_room(frame.bytes());
         },
     );
-    // Until a frame is encapsulated, its egress interface number identifies its peer.
-    match &*peer.paths {
-        _ if image.underlay.has_lag => {
-            encap_multipath::<F, POP, true>(&image.peers, frames, scratch, lanes)
-        }
-        [path] if all_equal(&scratch.egress_ifs, frames.len(), |egress_if| egress_if.0) => {
-            match path.format {
-                Format::VxlanV4 => {
-                    encap_single_path::<F, POP, UNTAGGED>(peer, path, frames, scratch, lanes)
-                }
-                _ => encap_single_path::<F, POP, TAGGED>(peer, path, frames, scratch, lanes),
+    if pop > 0 {
+        let short = Lanes::select(frames.len(), |index| lens[index] < (pop + MIN_FRAME_LEN) as u64);
+        for index in (lanes & short).indices() {
+            if let Some(frame) = frames.get_mut(index) {
+                pad(frame, pop);
             }
         }
-        _ => encap_multipath::<F, POP, false>(&image.peers, frames, scratch, lanes),
     }
 }
 
-#[inline(never)]
-fn hash_flows<F: Frame, const POP: usize>(frames: &mut [F], scratch: &mut Scratch, lanes: Lanes) {
-    with_flows::<F, POP>(frames, lanes, |index, frame, hash| {
-        scratch.lens[index] = frame.pkt_len() as u64;
-        scratch.flows[index] = hash.into();
-        true
-    });
+/// Returns the route of the frame at `index`, whose length after popping tags is `len`.
+#[inline(always)]
+fn find_route<'p>(
+    peers: &'p [PeerImage],
+    scratch: &Scratch,
+    index: usize,
+    len: usize,
+) -> Option<Route<'p>> {
+    let peer = peers.get(scratch.bridge_port(index).image().as_tunnel().0)?;
+    Route::find(peer, scratch.flows[index], len).ok()
 }
 
-#[inline(never)]
-fn encap_single_path<F: Frame, const POP: usize, const LEN: usize>(
-    peer: &PeerImage,
-    path: &PathImage,
+/// Encapsulates the frames that have a route with this format, and returns them.
+#[inline(always)]
+fn encap_as<K: Kernel, F: Frame>(
+    kernel: K,
+    (peers, format): (&[PeerImage], Format),
     frames: &mut [F],
     scratch: &mut Scratch,
     lanes: Lanes,
+    offloads: impl Fn(PortSlot, InterfaceId) -> bool,
 ) -> Lanes {
-    let Some(next_hop) = path.next_hop.address() else { return Lanes::NONE };
-    lanes.retain_with(
-        frames,
-        #[inline(always)]
-        |index, frame| put_headers::<F, POP, LEN>(peer, (path, next_hop), frame, scratch, index),
-    )
-}
-
-/// Selects a path for each frame and, with `HAS_LAG`, a member of the path's LAG.
-#[inline(never)]
-fn encap_multipath<F: Frame, const POP: usize, const HAS_LAG: bool>(
-    peers: &[PeerImage],
-    frames: &mut [F],
-    scratch: &mut Scratch,
-    lanes: Lanes,
-) -> Lanes {
-    lanes.retain_with(
+    let Some(first) = lanes.first() else { return Lanes::NONE };
+    let (pop, mut unsummed) = (scratch.rx_metas[first].pop(), Lanes::NONE);
+    let done = lanes.retain_with(
         frames,
         #[inline(always)]
         |index, frame| {
-            let Some(peer) = peers.get(scratch.bridge_port(index).image().as_tunnel().0) else {
+            let len = frame.pkt_len() - pop;
+            let route = find_route(peers, scratch, index, len);
+            let Some(route) = route.filter(|route| route.path.format == format) else {
                 return false;
             };
-            let hash = (scratch.flows[index] & 0xffff) as u16;
-            let Some(path) = peer.path(hash) else { return false };
-            let Some(route) = path.next_hop.address().map(|next_hop| (path, next_hop)) else {
-                return false;
-            };
-            let egress_if = if HAS_LAG { path.egress(hash) } else { Some(path.interface) };
-            let Some(egress_if) = egress_if else { return false };
-            let is_done = match path.format {
-                Format::VxlanV4 => {
-                    put_headers::<F, POP, UNTAGGED>(peer, route, frame, scratch, index)
-                }
-                _ => put_headers::<F, POP, TAGGED>(peer, route, frame, scratch, index),
-            };
-            if HAS_LAG && is_done {
-                scratch.egress_ifs[index] = egress_if;
-            }
-            is_done
+            let to = scratch.bridge_port(index).image();
+            #[expect(clippy::cast_possible_truncation, reason = "within the peer's MTU")]
+            let packet_len = (len + format.header_len()) as u16;
+            scratch.tx_metas[index] = TxMeta::new(to.counters(), packet_len);
+            scratch.egress_ifs[index] = route.interface;
+            route.push_headers(
+                format,
+                frame,
+                pop,
+                (to.as_tunnel().1, scratch.class(index).entry().mark),
+                #[inline(always)]
+                |payload| {
+                    if offloads(route.peer.slot, route.interface) {
+                        return None;
+                    }
+                    if payload.len() > SHORT_PAYLOAD {
+                        unsummed.insert(index);
+                        return Some(0);
+                    }
+                    Some(sum(kernel, payload))
+                },
+            )
         },
-    )
+    );
+    if unsummed != Lanes::NONE {
+        sum_payloads(kernel, format, frames, unsummed);
+    }
+    done
 }
 
-/// Replaces `POP` bytes of tags with `LEN` bytes of tunnel headers. Returns false if the frame lacks headroom, needs
-/// padding or is too long. Also returns false for a peer with another header format, whose `max_plain_frame` is 0.
+/// Adds the payloads of encapsulated frames to their UDP checksums. Each is prefetched while the one before is summed.
 #[inline(always)]
-fn put_headers<F: Frame, const POP: usize, const LEN: usize>(
-    peer: &PeerImage,
-    (path, next_hop): (&PathImage, u64),
-    frame: &mut F,
-    scratch: &mut Scratch,
-    index: usize,
-) -> bool {
-    let lengths = (usize::from(peer.max_plain_frame) + 1).saturating_sub(MIN_FRAME_LEN);
-    if frame.pkt_len().wrapping_sub(MIN_FRAME_LEN + POP) >= lengths || !frame.prepend(LEN - POP) {
-        return false;
-    }
-    scratch.egress_ifs[index] = path.interface;
-    scratch.tx_metas[index] =
-        TxMeta::new(scratch.bridge_port(index).image().counters(), len_u16(frame));
-    let Some(head) = frame.bytes_mut().get_mut(..LEN + ADDRESSES_LEN) else { return true };
-    head.copy_within(LEN - POP..LEN - POP + ADDRESSES_LEN, LEN);
+fn sum_payloads<K: Kernel, F: Frame>(
+    kernel: K,
+    format: Format,
+    frames: &mut [F],
+    mut lanes: Lanes,
+) {
+    let start = format.header_len() + ADDRESSES_LEN;
+    kernel.outlined(
+        #[inline(always)]
+        move || {
+            while let Some(index) = lanes.pop() {
+                if let Some(next) = lanes.first().and_then(|next| frames.get(next)) {
+                    prefetch(next.bytes().get(start + SHORT_PAYLOAD / 2..).unwrap_or_default());
+                }
+                let frame = frames.get_mut(index);
+                let parts = frame.and_then(|frame| frame.bytes_mut().split_at_mut_checked(start));
+                if let Some((head, payload)) = parts {
+                    add_payload_sum(head, format, sum(kernel, payload));
+                }
+            }
+        },
+    );
+}
 
-    let (ip, udp, vxlan) = (LEN - VXLAN_V4, LEN - 16, LEN - 8);
-    let template = &path.header;
-    let mut put = |at: usize, bytes: &[u8]| head[at..at + bytes.len()].copy_from_slice(bytes);
-    put(0, &template[..ip + 2]);
-    put(0, &(load_le64(template, 0) | (next_hop << 16).swap_bytes()).to_le_bytes());
-    put(ip + 4, &template[ip + 4..udp]);
-    let length = (scratch.words[0][index] & 0xffff) as u16;
-    put(ip + 2, &length.to_le_bytes());
-    // Update the IPv4 checksum for the length by RFC 1624 equation 4, which holds in either byte order.
-    let (checksum, borrow) = path.ip_checksum.overflowing_sub(length);
-    put(ip + 10, &checksum.wrapping_sub(borrow.into()).to_le_bytes());
-    put(udp, &(load_le64(template, udp) | scratch.words[1][index]).to_le_bytes());
-    put(vxlan, &peer.vxlan_word(scratch.words[2][index]).to_le_bytes());
-    true
+/// Clamps the TCP MSS of encapsulated frames.
+#[inline(never)]
+fn clamp_each<F: Frame>(
+    image: &Image,
+    format: Format,
+    frames: &mut [F],
+    scratch: &Scratch,
+    lanes: Lanes,
+) {
+    for index in lanes.indices() {
+        if let Some(frame) = frames.get_mut(index) {
+            let fid = scratch.class(index).entry().word.fid();
+            clamp_inner_mss(frame, format, image.fid(fid).clamp_mtu);
+        }
+    }
 }

@@ -12,7 +12,8 @@ use wire::inner::InnerIp;
 use wire::ip::{IPV4_HEADER_LEN, IPV6_HEADER_LEN};
 use wire::tunnel::Mark;
 
-use super::headers::{Flow, ResolvedPath, encapsulate, padded_len};
+use super::headers::{Route, padded_len, sum_in_software};
+use super::{clamp_mtu, flow_of};
 use crate::frame::{BURST, Frame, FrameBurst, Io};
 use crate::image::{BridgePortImage, Image, PeerImage};
 use crate::pipeline::egress::{Egress, Outgoing};
@@ -80,15 +81,11 @@ impl<'i> Fragmenter<'i> {
         (fid, mark): (Fid, Mark),
         to: &BridgePortImage,
     ) -> Result<InterfaceId, DropReason> {
-        frame.pad_to(padded_len(frame.pkt_len(), self.pop) + self.pop);
-        let flow = Flow::of(frame.bytes(), self.pop);
-        let route = ResolvedPath::find(self.peer, flow, 0)?;
-        let interface = route.path.egress(flow.hash).ok_or(DropReason::TxLinkDown)?;
-        let clamp = to.push.clamps().then(|| image.fid(fid).clamp_mtu);
-        let key = self.peer.key(self.vni, mark);
+        let route = Route::find(self.peer, flow_of(frame, self.pop), 0)?;
+        let clamp = clamp_mtu(image, fid, to);
         // A device cannot offload the checksum of a fragmented datagram.
-        let is_done = encapsulate(frame, self.pop, (self.peer, key), &route, clamp, || false);
-        is_done.then_some(interface).ok_or(DropReason::NoBuffer)
+        let is_done = route.encapsulate(frame, self.pop, (self.vni, mark), clamp, sum_in_software);
+        is_done.then_some(route.interface).ok_or(DropReason::NoBuffer)
     }
 
     /// Cuts an [encapsulated](Self::encapsulate) frame down to one fragment. Returns `None` if there is no headroom.

@@ -1,25 +1,27 @@
 //! Stage 5 towards a tunnel: per-frame encapsulation, and the handling of frames that exceed the MTU.
 
 mod bulk;
+mod flow;
 mod fragment;
 mod headers;
 mod mss_clamp;
 
 use bridge_model::catalog::reason::DropReason;
 use bridge_model::types::{Fid, InterfaceId};
-use wire::ethernet::MIN_FRAME_LEN;
 use wire::tunnel::Mark;
 
 use super::egress::{Delivery, Egress, Origin, Outgoing};
+use crate::checksum::sum;
 use crate::counters::PortSlot;
 use crate::frame::{Frame, Io};
 use crate::image::{BridgePortImage, Image};
+use crate::mac::{Burst, Kernel};
 
 pub(super) use bulk::encap_burst;
+pub(super) use flow::{Flow, hash_flows};
 pub(crate) use fragment::Fragmenter;
 pub(super) use fragment::PACKETS_PER_SECOND;
-pub(super) use headers::Flow;
-use headers::{ResolvedPath, encapsulate, layer3_mtu, padded_len};
+use headers::{Route, layer3_mtu, pad, padded_len, sum_in_software};
 pub(super) use mss_clamp::clamp_mss;
 
 /// Computes the flow of a single flooded or control plane frame.
@@ -28,37 +30,49 @@ pub(crate) fn flow_of<F: Frame>(frame: &F, pop: usize) -> Flow {
     Flow::of(frame.bytes(), pop)
 }
 
-/// Pads a frame. As elsewhere, a frame without tailroom is sent short.
-#[inline(never)]
-fn pad<F: Frame>(frame: &mut F, len: usize) {
-    frame.pad_to(len);
-}
-
-/// Encapsulates a frame for a peer, and returns the egress interface. On error the frame may have been padded.
-/// `offloads` is [`Egress::offloads`].
-#[inline(always)]
-#[expect(clippy::inline_always, reason = "two calls on the packet path")]
+/// Encapsulates a traced frame for a peer, and returns the egress interface. On error the frame may have been padded.
 pub(crate) fn encap_for_peer<F: Frame>(
     image: &Image,
     frame: &mut F,
-    (pop, flow): (usize, Flow),
+    pop: usize,
     (fid, mark): (Fid, Mark),
     to: &BridgePortImage,
-    offloads: impl Fn(PortSlot, InterfaceId) -> bool,
 ) -> Result<InterfaceId, DropReason> {
     let (peer, vni) = image.peer(to).ok_or(DropReason::NoDestination)?;
-    if pop > 0 && frame.pkt_len() < pop + MIN_FRAME_LEN {
-        pad(frame, pop + MIN_FRAME_LEN);
+    pad(frame, pop);
+    let route = Route::find(peer, flow_of(frame, pop), frame.pkt_len() - pop)?;
+    let clamp = clamp_mtu(image, fid, to);
+    let is_done = route.encapsulate(frame, pop, (vni, mark), clamp, sum_in_software);
+    is_done.then_some(route.interface).ok_or(DropReason::NoBuffer)
+}
+
+/// Returns the MTU that the tunnel `to` clamps the TCP MSS to.
+#[inline]
+fn clamp_mtu(image: &Image, fid: Fid, to: &BridgePortImage) -> Option<u16> {
+    to.push.clamps().then(|| image.fid(fid).clamp_mtu)
+}
+
+/// Returns the route of a frame to the tunnel `out.to`.
+#[inline(always)]
+#[expect(clippy::inline_always, reason = "runs for every flooded copy")]
+fn find_route<'i, F: Frame>(frame: &F, out: &mut Outgoing<'i>) -> Result<Route<'i>, DropReason> {
+    let (peer, _) = out.image.peer(out.to).ok_or(DropReason::NoDestination)?;
+    let pop = out.rx_meta.pop();
+    let flow = *out.flow.get_or_insert_with(|| flow_of(frame, pop));
+    Route::find(peer, flow, padded_len(frame.pkt_len(), pop))
+}
+
+/// Sums a payload with the worker's instruction set, outside the burst's own code.
+struct SumJob<'p>(&'p [u8]);
+
+impl Burst for SumJob<'_> {
+    type Output = u64;
+
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "compiled for each instruction set")]
+    fn run<K: Kernel>(self, kernel: K) -> u64 {
+        sum(kernel, self.0)
     }
-    let route = ResolvedPath::find(peer, flow, frame.pkt_len() - pop)?;
-    let interface = route.path.egress(flow.hash).ok_or(DropReason::TxLinkDown)?;
-    let clamp = to.push.clamps().then(|| image.fid(fid).clamp_mtu);
-    let key = peer.key(vni, mark);
-    let is_offloaded = || offloads(to.port(), interface);
-    if !encapsulate(frame, pop, (peer, key), &route, clamp, is_offloaded) {
-        return Err(DropReason::NoBuffer);
-    }
-    Ok(interface)
 }
 
 /// Returns a fragmentation plan if the frame failed only the MTU check and may be fragmented.
@@ -91,46 +105,94 @@ impl<F: Frame> Egress<F> {
         mut frame: F,
         out: &Outgoing<'_>,
     ) {
-        let Outgoing { image, rx_meta, class, to, ingress, flow, .. } = *out;
-        let fid_mark = (class.word.fid(), out.mark());
-        let flow = flow.unwrap_or_else(|| flow_of(&frame, rx_meta.pop()));
-        let offloads = |port, egress_if| self.offloads(io, port, egress_if);
-        match encap_for_peer(image, &mut frame, (rx_meta.pop(), flow), fid_mark, to, offloads) {
-            Ok(interface) => self.queue_for(io, frame, to, interface, ingress.now),
+        let mut out = *out;
+        pad(&mut frame, out.rx_meta.pop());
+        match find_route(&frame, &mut out) {
+            Ok(route) => self.send_by_route(io, frame, &route, &mut out),
             Err(reason) => {
-                if let Some(fragmenter) = plan_fragments(&frame, reason, out) {
-                    return self.fragment(io, frame, &fragmenter, out);
+                if let Some(fragmenter) = plan_fragments(&frame, reason, &out) {
+                    return self.fragment(io, frame, &fragmenter, &out);
                 }
-                let origin = self.handle_encap_error(&frame, reason, out);
+                let origin = self.handle_encap_error(&frame, reason, &out);
                 self.drop(io, frame, reason, origin);
             }
         }
     }
 
-    /// Sends a copy of a frame to a peer. The copy is made only if it can be sent.
-    #[inline(never)]
+    /// Sends a copy of a frame to a peer. The copy is made only if it can be sent. `out` keeps the frame's flow hash
+    /// and sum for the next copy.
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "the body of the loop over a flood list")]
     pub(super) fn forward_copy_to_tunnel<I: Io<Frame = F>>(
         &mut self,
         io: &mut I,
         frame: &F,
-        out: &Outgoing<'_>,
+        out: &mut Outgoing<'_>,
     ) {
         self.counters.count_copies(1);
-        let pop = out.rx_meta.pop();
-        let len = padded_len(frame.pkt_len(), pop);
-        if let Some((peer, _)) = out.image.peer(out.to)
-            && !ResolvedPath::is_surely_resolved(peer, len)
-            && let Err(reason) = ResolvedPath::find(peer, flow_of(frame, pop), len)
-            && plan_fragments(frame, reason, out).is_none()
-        {
-            let origin = self.handle_encap_error(frame, reason, out);
-            return self.count_drop(frame, reason, origin);
+        match find_route(frame, out) {
+            Ok(route) => {
+                if let Some(copy) = self.copy_for_tunnel(io, frame, out) {
+                    self.send_by_route(io, copy, &route, out);
+                }
+            }
+            Err(reason) => self.fragment_or_drop_copy(io, frame, reason, out),
         }
-        let copy = io.copy(frame).or_else(|| self.flush_and_copy(io, frame, out.ingress.now));
-        if let Some(copy) = copy {
+    }
+
+    /// Handles a copy that has no route for `reason`.
+    #[cold]
+    #[inline(never)]
+    fn fragment_or_drop_copy<I: Io<Frame = F>>(
+        &mut self,
+        io: &mut I,
+        frame: &F,
+        reason: DropReason,
+        out: &Outgoing<'_>,
+    ) {
+        if plan_fragments(frame, reason, out).is_none() {
+            let origin = self.handle_encap_error(frame, reason, out);
+            self.count_drop(frame, reason, origin);
+        } else if let Some(copy) = self.copy_for_tunnel(io, frame, out) {
             self.forward_to_tunnel(io, copy, out);
-        } else {
+        }
+    }
+
+    /// Copies a frame, or counts a drop if no buffer is free.
+    #[inline]
+    fn copy_for_tunnel<I: Io<Frame = F>>(
+        &mut self,
+        io: &mut I,
+        frame: &F,
+        out: &Outgoing<'_>,
+    ) -> Option<F> {
+        let copy = io.copy(frame).or_else(|| self.flush_and_copy(io, frame, out.ingress.now));
+        if copy.is_none() {
             self.count_drop(frame, DropReason::NoBuffer, out.ingress.origin(out.rx_meta));
+        }
+        copy
+    }
+
+    /// Encapsulates and queues a frame.
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "runs for every flooded copy")]
+    fn send_by_route<I: Io<Frame = F>>(
+        &mut self,
+        io: &mut I,
+        mut frame: F,
+        route: &Route<'_>,
+        out: &mut Outgoing<'_>,
+    ) {
+        let Outgoing { image, rx_meta, class, to, ingress, .. } = *out;
+        let (key, clamp) = ((to.as_tunnel().1, out.mark()), clamp_mtu(image, class.word.fid(), to));
+        let sum_payload = |payload: &[u8]| {
+            let is_ours = !self.offloads(io, to.port(), route.interface);
+            is_ours.then(|| *out.payload_sum.get_or_insert_with(|| self.isa.run(SumJob(payload))))
+        };
+        if route.encapsulate(&mut frame, rx_meta.pop(), key, clamp, sum_payload) {
+            self.queue_for(io, frame, to, route.interface, ingress.now);
+        } else {
+            self.drop(io, frame, DropReason::NoBuffer, ingress.origin(rx_meta));
         }
     }
 
@@ -140,7 +202,7 @@ impl<F: Frame> Egress<F> {
     fn handle_encap_error(&mut self, frame: &F, reason: DropReason, out: &Outgoing<'_>) -> Origin {
         let origin = out.ingress.origin(out.rx_meta);
         match reason {
-            DropReason::NoBuffer | DropReason::NoDestination => return origin,
+            DropReason::NoDestination => return origin,
             DropReason::MtuExceeded => {
                 let peer = out.image.peer(out.to);
                 let max_frame = peer.map_or(0, |(peer, _)| peer.max_frame);

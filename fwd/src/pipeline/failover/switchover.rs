@@ -137,6 +137,7 @@ impl<F: Frame> Worker<F> {
                     to,
                     ingress,
                     flow: None,
+                    payload_sum: None,
                     delivery: Delivery::Unicast,
                 };
                 return self.egress.forward_slow(io, frame, &out);

@@ -10,17 +10,19 @@ use wire::tunnel::Mark;
 
 use super::retag;
 use crate::counters::{PortSlot, TxMeta};
-use crate::frame::Frame;
+use crate::frame::{BURST, Frame};
 use crate::image::{BridgePortImage, Image, LagImage, Push};
+use crate::mac::Kernel;
 use crate::pipeline::egress::{len_u16, retag_burst};
-use crate::pipeline::encap::{Flow, encap_burst};
-use crate::pipeline::lanes::{Lanes, for_lanes};
+use crate::pipeline::encap::{encap_burst, hash_flows};
+use crate::pipeline::lanes::{Lanes, fill, for_lanes};
 use crate::pipeline::scratch::Scratch;
 
 /// Rewrites the `waiting` frames for their bridge ports in `scratch`, stores their egress interfaces, and returns the
 /// rewritten frames. The others need the slow path, and are unchanged apart from padding.
 #[inline(always)]
-pub(in crate::pipeline) fn rewrite_burst<F: Frame>(
+pub(in crate::pipeline) fn rewrite_burst<K: Kernel, F: Frame>(
+    kernel: K,
     image: &Image,
     frames: &mut [F],
     scratch: &mut Scratch,
@@ -39,7 +41,7 @@ pub(in crate::pipeline) fn rewrite_burst<F: Frame>(
         waiting = waiting - lanes;
         let (to, pop) = (scratch.bridge_port(first).image(), scratch.rx_metas[first].pop());
         if to.push.count() == Push::TUNNEL {
-            ready = ready | encap_burst(image, frames, scratch, lanes, first, offloads);
+            ready = ready | encap_burst(kernel, image, frames, scratch, lanes, offloads);
             continue;
         }
         let mut lag_mtu = 0;
@@ -48,11 +50,7 @@ pub(in crate::pipeline) fn rewrite_burst<F: Frame>(
             // for sending them.
             let flag = u64::from(Mark::NONE.flooded().0);
             lanes = lanes & Lanes::select(count, |index| scratch.class(index).mark() & flag == 0);
-            lanes = match pop {
-                0 => select_lag_members::<F, 0>(lag, frames, scratch, lanes),
-                4 => select_lag_members::<F, 4>(lag, frames, scratch, lanes),
-                _ => continue,
-            };
+            lanes = select_lag_members(kernel, lag, frames, scratch, lanes);
             lag_mtu = usize::from(lag.mtu);
         }
         if to.push.count() == 1 {
@@ -80,7 +78,8 @@ pub(in crate::pipeline) fn rewrite_burst<F: Frame>(
 /// Rewrites a burst with one class and tag count for the bridge port `to` on a LAG. Rewrites nothing unless every frame
 /// has a LAG member and `longest` fits the MTU.
 #[inline(always)]
-pub(in crate::pipeline) fn rewrite_burst_for_lag<F: Frame>(
+pub(in crate::pipeline) fn rewrite_burst_for_lag<K: Kernel, F: Frame>(
+    kernel: K,
     (lag, to): (&LagImage, &BridgePortImage),
     frames: &mut [F],
     scratch: &mut Scratch,
@@ -90,12 +89,7 @@ pub(in crate::pipeline) fn rewrite_burst_for_lag<F: Frame>(
     if longest > usize::from(lag.mtu) + HEADER_LEN || scratch.class(0).entry().mark.is_flooded() {
         return Lanes::NONE;
     }
-    let placed = match scratch.rx_metas[0].pop() {
-        0 => select_lag_members::<F, 0>(lag, frames, scratch, all),
-        4 => select_lag_members::<F, 4>(lag, frames, scratch, all),
-        _ => return Lanes::NONE,
-    };
-    if placed != all {
+    if select_lag_members(kernel, lag, frames, scratch, all) != all {
         return Lanes::NONE;
     }
     all - retag_burst(frames, &scratch.rx_metas, *to, &mut scratch.tx_metas)
@@ -140,41 +134,36 @@ fn retag_all<F: Frame, const POP: usize, const PUSH: usize>(
     )
 }
 
-/// Stores the egress LAG member of each frame, and returns the frames that have one.
-#[inline(never)]
-fn select_lag_members<F: Frame, const POP: usize>(
+/// Stores the egress LAG member of each frame, and returns the frames that have one. All must pop the same tags.
+#[inline(always)]
+fn select_lag_members<K: Kernel, F: Frame>(
+    kernel: K,
     lag: &LagImage,
     frames: &mut [F],
     scratch: &mut Scratch,
     lanes: Lanes,
 ) -> Lanes {
-    let state = &*lag.state;
-    let mut choose = |index: usize, hash| {
-        state.select_member(hash).map(|egress_if| scratch.egress_ifs[index] = egress_if).is_some()
-    };
-    if lag.has_several_members {
-        with_flows::<F, POP>(frames, lanes, |index, _, hash| choose(index, hash))
-    } else {
-        lanes.retain(|index| choose(index, 0))
+    let (state, count) = (&*lag.state, frames.len().min(BURST));
+    if !lag.has_several_members {
+        // The usual MLAG has one member on each host.
+        let Some(member) = state.select_member(0) else { return Lanes::NONE };
+        if lanes == Lanes::all(count) {
+            fill(&mut scratch.egress_ifs, count, member);
+        } else {
+            lanes.indices().for_each(|index| scratch.egress_ifs[index] = member);
+        }
+        return lanes;
     }
-}
-
-/// Calls `step` with each frame's flow hash, and returns the frames for which it succeeds. IPv4 has its own loop, which
-/// makes no calls and so keeps its constants in registers.
-#[inline(always)]
-pub(in crate::pipeline) fn with_flows<F: Frame, const POP: usize>(
-    frames: &mut [F],
-    lanes: Lanes,
-    mut step: impl FnMut(usize, &F, u16) -> bool,
-) -> Lanes {
-    let done = lanes.retain_with(
-        frames,
+    kernel.outlined(
         #[inline(always)]
-        |index, frame| {
-            Flow::of_ipv4(frame.bytes(), POP).is_some_and(|flow| step(index, frame, flow.hash))
+        move || {
+            let Some(first) = lanes.first() else { return Lanes::NONE };
+            let pop = scratch.rx_metas[first].pop();
+            hash_flows(frames, (lanes, pop), &mut scratch.flows, |_, _| {});
+            lanes.retain_with(&mut scratch.egress_ifs[..count], |index, egress_if| {
+                let member = state.select_member(scratch.flows[index].hash);
+                member.map(|member| *egress_if = member).is_some()
+            })
         },
-    );
-    done | (lanes - done).retain(|index| {
-        frames.get(index).is_some_and(|frame| step(index, frame, Flow::of(frame.bytes(), POP).hash))
-    })
+    )
 }

@@ -7,7 +7,7 @@ use wire::ethernet::{ADDRESSES_LEN, HEADER_LEN, MAX_TAGS, MIN_FRAME_LEN, TAG_LEN
 use crate::frame::Frame;
 use crate::image::{BridgePortImage, Push};
 
-pub(super) use bulk::{rewrite_burst, rewrite_burst_for_lag, with_flows};
+pub(super) use bulk::{rewrite_burst, rewrite_burst_for_lag};
 
 /// Whether the frame fits the egress MTU after popping `pop` bytes of tags and pushing those of `to`.
 #[inline]

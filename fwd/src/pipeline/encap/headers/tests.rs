@@ -7,7 +7,8 @@ use bridge_model::topology::{Fragmentation, TunnelDscp};
 use bridge_model::types::{InterfaceId, MacAddr, PortId, Tpid, UnderlayId, VlanId, VlanTag, Vni};
 use proptest::prelude::*;
 use wire::checksum::Sum;
-use wire::ip::{self, Datagram, PROTOCOL_GRE};
+use wire::inner::{self, InnerIp};
+use wire::ip::{self, Datagram, PROTOCOL_GRE, PROTOCOL_UDP};
 use wire::{ethernet, tunnel};
 
 use super::*;
@@ -105,10 +106,9 @@ impl Bench {
     /// Encapsulates a frame and returns the packet.
     fn send(&self, frame: &[u8], pop: usize, vni: u32) -> Result<Vec<u8>, DropReason> {
         let flow = Flow::of(frame, pop);
-        let route = ResolvedPath::find(&self.image, flow, padded_len(frame.len(), pop))?;
+        let route = Route::find(&self.image, flow, padded_len(frame.len(), pop))?;
         let mut frame = HeapFrame::new(frame);
-        assert!(frame.pad_to(padded_len(frame.pkt_len(), pop) + pop));
-        assert!(encapsulate(&mut frame, pop, (&self.image, vni), &route, None, || false));
+        assert!(route.encapsulate(&mut frame, pop, (vni, Mark::NONE), None, sum_in_software));
         Ok(frame.bytes().to_vec())
     }
 }
@@ -230,7 +230,7 @@ fn ecmp_spreads_flows_and_skips_unresolved_next_hops() {
     table.paths = next_hops.into_iter().map(path).collect();
     let bench = Bench::new(table, None);
     let find = |hash| {
-        let route = ResolvedPath::find(&bench.image, Flow { hash, class: 0 }, 60)?;
+        let route = Route::find(&bench.image, Flow { hash, class: 0 }, 60)?;
         Ok(route.next_hop - ROUTER)
     };
     // Test both sides of each boundary: 65536 / 3 = 21845.3
@@ -300,8 +300,8 @@ fn encap_without_headroom_leaves_the_frame_unchanged() {
     let mut frame = HeapFrame::new(&content);
     assert!(frame.prepend(64));
     let before = frame.bytes().to_vec();
-    let route = ResolvedPath::find(&bench.image, Flow::of(&before, 0), before.len()).unwrap();
-    assert!(!encapsulate(&mut frame, 0, (&bench.image, 1), &route, None, || false));
+    let route = Route::find(&bench.image, Flow::of(&before, 0), before.len()).unwrap();
+    assert!(!route.encapsulate(&mut frame, 0, (1, Mark::NONE), None, sum_in_software));
     assert_eq!(frame.bytes(), before);
 }
 
@@ -371,15 +371,5 @@ proptest! {
         frame.truncate(len);
         let class = InnerIp::of(&frame).map_or(0, |ip| ip.dscp << 2 | ip.ecn);
         prop_assert_eq!(Flow::of(&frame, 0), Flow { hash: inner::flow_hash(&frame), class });
-    }
-
-    #[test]
-    fn native_sum_matches_the_reference_checksum(
-        bytes in prop::collection::vec(any::<u8>(), 0..2000),
-    ) {
-        let expected = !Sum::default().bytes(&bytes).checksum();
-        let sum = fold(native_sum(&bytes)).swap_bytes();
-        // In one's complement, 0 and 0xffff are equal.
-        prop_assert_eq!(sum % 0xffff, expected % 0xffff);
     }
 }

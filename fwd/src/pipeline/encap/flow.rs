@@ -1,0 +1,157 @@
+//! The flow hash, which selects a frame's path, LAG member, UDP source port and flow label. The `wire` crate defines
+//! it, and tests compare the two.
+#![expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
+
+use std::hint::select_unpredictable;
+
+use wire::ethernet::{ADDRESSES_LEN, HEADER_LEN, MAX_TAGS, TAG_LEN};
+use wire::inner::{self, FlowHash, InnerIp, PROTOCOL_TCP, protocol_bits};
+use wire::ip::PROTOCOL_UDP;
+
+use super::headers::padded_len;
+use crate::frame::{BURST, Frame};
+use crate::pipeline::lanes::Lanes;
+
+/// Maximum leading bytes that the flow hash can depend on: MACs, two tags, the longest IPv4 header and the ports. MPLS
+/// labels end sooner.
+const LONGEST_HEADERS: usize = HEADER_LEN + MAX_TAGS * TAG_LEN + 60 + 4;
+
+/// By IP protocol, the mask of the ports in the hash. A load is cheaper than two comparisons.
+static PORT_MASKS: [u64; 256] = {
+    let mut masks = [0; 256];
+    masks[PROTOCOL_TCP as usize] = u64::MAX;
+    masks[PROTOCOL_UDP as usize] = u64::MAX;
+    masks
+};
+
+/// The flow hash and traffic class of an inner frame.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Flow {
+    /// Equals [`inner::flow_hash`].
+    pub(crate) hash: u16,
+    /// DSCP and ECN of the IP packet; 0 for non-IP frames.
+    pub(crate) class: u8,
+}
+
+impl Flow {
+    /// Returns the flow of a frame as it will be after popping `pop` bytes of tags and padding.
+    #[inline(always)]
+    pub(crate) fn of(frame: &[u8], pop: usize) -> Self {
+        match Self::assuming_ipv4(frame, pop) {
+            Some((flow, start)) if is_plain_ipv4(start) => flow,
+            _ => Self::of_other(frame, pop),
+        }
+    }
+
+    /// Hashes a frame as IPv4 without options, and also returns the word that [says whether it is](is_plain_ipv4).
+    /// Returns `None` if the frame is too short to hold both ports. No branch depends on the contents.
+    #[inline(always)]
+    fn assuming_ipv4(frame: &[u8], pop: usize) -> Option<(Self, u32)> {
+        let head = frame.get(..pop + HEADER_LEN + 24)?;
+        let (addresses, rest) = head.split_first_chunk::<ADDRESSES_LEN>()?;
+        let start = u32::from_le_bytes(*rest.get(pop..)?.first_chunk()?);
+        let packet: &[u8; 24] = head.last_chunk()?;
+        let mut hash = FlowHash::new();
+        let second = upper_half(*addresses.last_chunk()?) | protocol_bits(0x0800, packet[9]);
+        hash.pair(u64::from_be_bytes(*addresses.first_chunk()?), second);
+        let is_fragment = u16::from_ne_bytes([packet[6], packet[7]]) & 0x3fff_u16.to_be() != 0;
+        let ports = upper_half(*packet.last_chunk()?) & PORT_MASKS[usize::from(packet[9])];
+        let ports = select_unpredictable(is_fragment, 0, ports);
+        hash.pair(u64::from_be_bytes(*packet[12..].first_chunk()?), ports);
+        Some((Self { hash: hash.finish(), class: start.to_le_bytes()[3] }, start))
+    }
+
+    #[inline(always)]
+    fn of_other(frame: &[u8], pop: usize) -> Self {
+        Self::of_ipv6_or_non_ip(frame, pop).unwrap_or_else(|| Self::of_any(frame, pop))
+    }
+
+    /// Fast path for IPv6 with both ports, and for frames that are neither IP nor MPLS.
+    #[inline(always)]
+    fn of_ipv6_or_non_ip(frame: &[u8], pop: usize) -> Option<Self> {
+        let addresses: &[u8; ADDRESSES_LEN] = frame.first_chunk()?;
+        let rest = frame.get(pop..)?;
+        let first = u64::from_be_bytes(*addresses.first_chunk()?);
+        let second = upper_half(*addresses.last_chunk()?);
+        let mut hash = FlowHash::new();
+        // The `EtherType` and the first two bytes of the packet.
+        let word = u32::from_be_bytes(*rest.get(ADDRESSES_LEN..)?.first_chunk()?);
+        match word >> 16 {
+            0x86dd if word >> 12 & 15 == 6 => {
+                let packet: &[u8; 44] = rest.get(HEADER_LEN..)?.first_chunk()?;
+                let word =
+                    |at: usize| packet[at..].first_chunk().map(|bytes| u64::from_be_bytes(*bytes));
+                let ports = upper_half(*packet.last_chunk()?) & PORT_MASKS[usize::from(packet[6])];
+                hash.pair(first, second | protocol_bits(0x86dd, packet[6]));
+                hash.pair(word(8)?, word(16)?);
+                hash.pair(word(24)?, word(32)?);
+                hash.pair(0, ports);
+                Some(Self { hash: hash.finish(), class: packet[0] << 4 | packet[1] >> 4 })
+            }
+            0x0800 | 0x86dd | 0x8100 | 0x88a8 | 0x8847 | 0x8848 => None,
+            other => {
+                hash.pair(first, second | u64::from(other) << 16);
+                Some(Self { hash: hash.finish(), class: 0 })
+            }
+        }
+    }
+
+    /// Slow path for any frame, using the reference implementation in `wire`.
+    #[inline(never)]
+    fn of_any(frame: &[u8], pop: usize) -> Self {
+        let mut headers = [0; LONGEST_HEADERS];
+        let len = padded_len(frame.len(), pop);
+        let (addresses, rest) = frame.split_at(frame.len().min(ADDRESSES_LEN));
+        let rest = rest.get(pop..).unwrap_or_default();
+        for (slot, byte) in headers.iter_mut().zip(addresses.iter().chain(rest)) {
+            *slot = *byte;
+        }
+        let headers = headers.get(..len).unwrap_or(&headers);
+        let class = InnerIp::of(headers).map_or(0, |ip| ip.dscp << 2 | ip.ecn);
+        Self { hash: inner::flow_hash(headers), class }
+    }
+}
+
+/// Stores the flow of each frame among `lanes`, and passes the frame to `visit`.
+///
+/// Every frame is first hashed as IPv4, and the others are then hashed again. With IPv4 and IPv6 interleaved, a branch
+/// on the type would be mispredicted for every second frame.
+#[inline(always)]
+pub(in crate::pipeline) fn hash_flows<F: Frame>(
+    frames: &mut [F],
+    (lanes, pop): (Lanes, usize),
+    flows: &mut [Flow; BURST],
+    mut visit: impl FnMut(usize, &F),
+) {
+    let mut starts = [0; BURST];
+    lanes.retain_with(
+        frames,
+        #[inline(always)]
+        |index, frame| {
+            let hashed = Flow::assuming_ipv4(frame.bytes(), pop);
+            visit(index, frame);
+            if let Some(hashed) = hashed {
+                (flows[index], starts[index]) = hashed;
+            }
+            true
+        },
+    );
+    let others = lanes & Lanes::select(frames.len(), |index| !is_plain_ipv4(starts[index]));
+    for index in others.indices() {
+        if let Some(frame) = frames.get(index) {
+            flows[index] = Flow::of_other(frame.bytes(), pop);
+        }
+    }
+}
+
+/// Whether four bytes from the `EtherType` on, as a little-endian word, begin an IPv4 packet without options.
+#[inline(always)]
+const fn is_plain_ipv4(start: u32) -> bool {
+    start & 0xff_ffff == u32::from_le_bytes([0x08, 0x00, 0x45, 0])
+}
+
+/// Places four bytes in the upper half of a word, as the hash expects.
+#[inline]
+const fn upper_half(bytes: [u8; 4]) -> u64 {
+    (u32::from_be_bytes(bytes) as u64) << 32
+}
