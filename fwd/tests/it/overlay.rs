@@ -7,6 +7,7 @@ mod fragments;
 mod incremental_build;
 mod inner;
 mod known_unicast;
+mod mixed_bursts;
 mod outer;
 mod site;
 mod standby;

@@ -130,7 +130,7 @@ pub(super) fn set_ecn(packet: &mut [u8], ecn: u8) {
 }
 
 /// Builds a packet between two end hosts: TCP with options, UDP or another protocol, whole or as a fragment.
-fn packet(random: &mut Random, tags: &[VlanTag]) -> Vec<u8> {
+pub(super) fn packet(random: &mut Random, tags: &[VlanTag]) -> Vec<u8> {
     let first = random.pick(&[0, 4]);
     let pair: [IpAddr; 2] = [0, 1].map(|at| ADDRESSES[first + at].parse().unwrap());
     let protocol = random.pick(&[6, 6, 6, 17, 47, 1]);

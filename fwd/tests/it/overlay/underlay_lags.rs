@@ -23,7 +23,7 @@ const NOW: Duration = Duration::from_secs(1);
 const ROUTER: MacAddr = MacAddr::from_u64(0x0800_0000_0001);
 
 /// Makes `open` the members of the LAG `bond` that collect and distribute. They join one after the other, as with LACP.
-fn use_members(pair: &Pair, open: &[InterfaceId]) {
+pub(super) fn use_members(pair: &Pair, open: &[InterfaceId]) {
     let (lags, mut distribution) = (pair.bench.learner.live().lags(), Distribution::default());
     for count in 0..=open.len() {
         distribution.set(&open[..count]);
