@@ -51,7 +51,7 @@ mod word;
 mod writer;
 
 pub use age::{AgeClock, AgeEpoch, AgeTable, Clock};
-pub(crate) use batch::{Candidate, FreshEntry, HomeBucket, Identity};
+pub(crate) use batch::{Candidate, FreshEntry, HomeBucket, KeyHasher};
 #[cfg(all(target_arch = "x86_64", not(loom), not(miri)))]
 pub use kernel::{Avx2, Avx512};
 pub use kernel::{Burst, Isa, Kernel, Scalar};

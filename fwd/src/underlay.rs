@@ -93,6 +93,8 @@ impl NextHop {
 #[derive(Debug)]
 pub struct AtomicPeer {
     is_up: AtomicBool,
+    /// The registry's count of peers that are down.
+    down_peers: Arc<AtomicU32>,
     is_multihomed: AtomicBool,
     /// The IP identification of the next fragmented packet. All workers share it, so that no two use the same value.
     identification: AtomicU32,
@@ -127,7 +129,16 @@ impl AtomicPeer {
     /// Marks the peer up or down. A down peer is skipped in flood lists, and its MACs count as unknown. Takes effect
     /// with the next frame; an image without the peer may follow later.
     pub fn set_up(&self, up: bool) {
-        self.is_up.store(up, Ordering::Relaxed);
+        // The count includes this peer during the change, so that it is never too low, even if calls race.
+        self.down_peers.fetch_add(1, Ordering::SeqCst);
+        let was_up = self.is_up.swap(up, Ordering::SeqCst);
+        self.down_peers.fetch_sub(u32::from(up) + u32::from(!was_up), Ordering::SeqCst);
+    }
+}
+
+impl Drop for AtomicPeer {
+    fn drop(&mut self) {
+        self.set_up(true);
     }
 }
 
@@ -140,6 +151,7 @@ pub type NextHopKey = (InterfaceId, Option<VlanId>, IpAddr);
 pub struct UnderlayRegistry {
     next_hops: Mutex<BTreeMap<NextHopKey, Arc<NextHop>>>,
     peers: Mutex<BTreeMap<Name, Arc<AtomicPeer>>>,
+    down_peers: Arc<AtomicU32>,
 }
 
 impl UnderlayRegistry {
@@ -153,6 +165,7 @@ impl UnderlayRegistry {
         let new = || {
             Arc::new(AtomicPeer {
                 is_up: true.into(),
+                down_peers: Arc::clone(&self.down_peers),
                 is_multihomed: false.into(),
                 identification: 0.into(),
             })
@@ -160,9 +173,37 @@ impl UnderlayRegistry {
         Arc::clone(self.peers.lock().entry(name.clone()).or_insert_with(new))
     }
 
+    /// Whether no peer is down, so that a burst need not read the state of each frame's peer.
+    #[inline]
+    pub(crate) fn are_all_peers_up(&self) -> bool {
+        self.down_peers.load(Ordering::Relaxed) == 0
+    }
+
     /// Drops the state that no image or protocol references.
     pub fn prune(&self) {
         self.next_hops.lock().retain(|_, state| state.prune() || Arc::strong_count(state) > 1);
         self.peers.lock().retain(|_, state| Arc::strong_count(state) > 1);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn peer_counts_as_down_until_it_is_up_or_pruned() {
+        let registry = UnderlayRegistry::default();
+        let [first, second] = ["a", "b"].map(|name| registry.peer(&name.parse().unwrap()));
+        for up in [true, false, false, true, true] {
+            first.set_up(up);
+            assert_eq!(registry.are_all_peers_up(), up);
+        }
+        first.set_up(false);
+        second.set_up(false);
+        first.set_up(true);
+        assert!(!registry.are_all_peers_up());
+        drop(second);
+        registry.prune();
+        assert!(registry.are_all_peers_up());
     }
 }

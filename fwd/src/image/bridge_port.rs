@@ -241,6 +241,12 @@ impl WideBridgePort {
         }
     }
 
+    /// [`BridgePortImage::is_used`] for vector code.
+    #[inline]
+    pub(crate) const fn is_used(self) -> bool {
+        self.0[0] & 0xffff << 32 != (RETIRED as u64) << 32
+    }
+
     /// A branch-free superset of [`BridgePortImage::violates_split_horizon`], with rare false positives.
     #[inline]
     #[expect(clippy::needless_bitwise_bool, reason = "a branch would end the vector code")]

@@ -74,15 +74,19 @@ impl Clock {
 /// The age clocks as workers read them: two bytes per learning domain.
 #[derive(Debug)]
 pub struct AgeTable {
-    clocks: Box<[AtomicU16]>,
+    clocks: Box<[AtomicU16; FIDS]>,
 }
+
+/// The number of possible learning domains. With a clock for each, reading one needs no bounds check.
+const FIDS: usize = 1 << u16::BITS;
 
 impl AgeTable {
     /// Clock units in a step, minus one.
     pub(super) const PHASE: u16 = (1 << 13) - 1;
 
-    fn new(fids: usize) -> Self {
-        Self { clocks: (0..fids).map(|_| AtomicU16::new(0)).collect() }
+    fn new() -> Self {
+        let clocks: Box<[_]> = (0..FIDS).map(|_| AtomicU16::new(0)).collect();
+        Self { clocks: clocks.try_into().unwrap_or_else(|_| unreachable!("the length is FIDS")) }
     }
 
     /// Returns the current ageing step for a key in the learning domain `fid`.
@@ -96,11 +100,7 @@ impl AgeTable {
     /// Reads the clock of `fid`. A domain without a clock stays at step 0.
     #[inline]
     pub fn clock(&self, fid: Fid) -> Clock {
-        let Some(clock) = self.clocks.get(fid.index()) else {
-            std::hint::cold_path();
-            return Clock(0);
-        };
-        Clock(clock.load(Ordering::Relaxed).into())
+        Clock(self.clocks[usize::from(fid.0)].load(Ordering::Relaxed).into())
     }
 }
 
@@ -136,9 +136,9 @@ const UNITS_PER_STEP: u64 = AgeTable::PHASE as u64 + 1;
 impl AgeClock {
     /// Creates stopped clocks for the domains 0..`fids`.
     pub fn new(fids: usize) -> Self {
-        let fids = fids.min(usize::from(u16::MAX) + 1);
+        let fids = fids.min(FIDS);
         Self {
-            table: Arc::new(AgeTable::new(fids)),
+            table: Arc::new(AgeTable::new()),
             fids: vec![FidClock::default(); fids],
             running: Vec::new(),
         }

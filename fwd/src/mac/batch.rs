@@ -6,28 +6,29 @@
 use bridge_model::types::{BridgePortId, Fid};
 
 use super::age::Clock;
-use super::bucket::{Bucket, LANES};
+use super::bucket::Bucket;
 use super::kernel::{self, BucketRef, Kernel};
 use super::memory::Lines;
 use super::permute::Seed;
-use super::table::Hashed;
-use super::word::Word;
+use super::table::{Hashed, Hit};
+use super::word::{ALTERNATE, Word};
 use crate::sync::{Ordering, fence};
-
-/// The bits that identify a key's entry within its home bucket.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Identity(u64);
 
 /// The contents of a slot that may hold a key's entry. The default is an empty slot.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Candidate(u64);
 
 impl Candidate {
-    /// Returns the bridge port number, or the unused number 0 if the slot belongs to another key.
+    /// Returns the word that the entry would have in its home bucket.
     #[inline(always)]
-    pub(crate) fn bridge_port(self, identity: Identity) -> u64 {
-        let word = Word(self.0);
-        u64::from(word.bridge_port().0) & u64::from(word.identity() == identity.0).wrapping_neg()
+    pub(crate) fn of(hit: &Hit<'_>) -> Self {
+        Self(hit.word.0 & !ALTERNATE)
+    }
+
+    /// Whether this is a source's entry, and a frame needs neither to move nor to refresh it.
+    #[inline(always)]
+    pub(crate) fn is_unchanged(self, fresh: FreshEntry) -> bool {
+        (self.0 == fresh.0) | (self.0 == Word(fresh.0).with_static_flag().0)
     }
 }
 
@@ -50,9 +51,17 @@ impl KeyHasher {
         Hashed::new(&self.seed, fid, mac)
     }
 
+    /// Whether `candidate`, from the home bucket of `key`, is that key's entry.
     #[inline(always)]
-    pub(crate) fn identity(&self, key: Hashed) -> Identity {
-        Identity(key.0 & self.identity)
+    pub(crate) fn matches(&self, key: Hashed, candidate: Candidate) -> bool {
+        Word(candidate.0).identity() == key.0 & self.identity
+    }
+
+    /// Returns the bridge port number in `candidate`, or the unused number 0 if it is not the entry of `key`.
+    #[inline(always)]
+    pub(crate) fn bridge_port(&self, key: Hashed, candidate: Candidate) -> u64 {
+        let number = u64::from(Word(candidate.0).bridge_port().0);
+        number & u64::from(self.matches(key, candidate)).wrapping_neg()
     }
 
     /// Returns the entry word of a MAC that is on `bridge_port` and already refreshed at `now`.
@@ -107,16 +116,9 @@ impl HomeBucket<'_> {
         kernel::prefetch(self.0);
     }
 
-    /// Whether the bucket holds exactly this entry word. A static entry never matches.
+    /// Returns the slot that most likely holds the key's entry, without a branch.
     #[inline(always)]
-    pub(crate) fn contains<K: Kernel>(self, kernel: K, fresh_entry: FreshEntry) -> bool {
-        kernel.contains(BucketRef(self.0), fresh_entry.0)
-    }
-
-    /// Returns the slot with this identity. If there is none, returns the last slot, which avoids a branch.
-    #[inline(always)]
-    pub(crate) fn candidate<K: Kernel>(self, kernel: K, identity: Identity) -> Candidate {
-        let slots = kernel.probe(BucketRef(self.0), identity.0) >> 1 | 1 << (LANES - 2);
-        Candidate(self.0.slot(slots.trailing_zeros() as usize + 1).load(Ordering::Acquire))
+    pub(crate) fn candidate<K: Kernel>(self, kernel: K, key: Hashed) -> Candidate {
+        Candidate(kernel.candidate(BucketRef(self.0), key.0))
     }
 }

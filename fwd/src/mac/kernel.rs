@@ -29,6 +29,8 @@
 //! callable from safe code.
 #![allow(unsafe_code, reason = "prefetch and calls across target features have no safe form")]
 
+use std::hint::select_unpredictable;
+
 use super::bucket::{Bucket, LANES};
 #[cfg(all(target_arch = "x86_64", not(loom), not(miri)))]
 pub use super::kernel_x86::{Avx2, Avx512};
@@ -63,9 +65,10 @@ pub trait Probe {
     #[doc(hidden)]
     fn probe(self, bucket: BucketRef<'_>, identity: u64) -> u32;
 
-    /// Whether a slot holds exactly this word.
+    /// Returns the word of a slot whose upper 32 bits equal those of `key`, or else of any slot. That takes fewer
+    /// instructions than a full comparison, which the caller makes for a whole burst in vector code.
     #[doc(hidden)]
-    fn contains(self, bucket: BucketRef<'_>, word: u64) -> bool;
+    fn candidate(self, bucket: BucketRef<'_>, key: u64) -> u64;
 }
 
 /// An opaque bucket reference that other crates cannot construct.
@@ -153,9 +156,9 @@ impl Probe for Scalar {
 
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "the innermost loop of a lookup")]
-    fn contains(self, bucket: BucketRef<'_>, word: u64) -> bool {
-        let slots = bucket.0.words().iter().take(LANES).skip(1);
-        slots.fold(false, |any, slot| any | (slot.load(Ordering::Relaxed) == word))
+    fn candidate(self, bucket: BucketRef<'_>, key: u64) -> u64 {
+        let words = bucket.0.words().iter().skip(1).map(|slot| slot.load(Ordering::Acquire));
+        words.fold(0, |found, word| select_unpredictable((word ^ key) >> 32 == 0, word, found))
     }
 }
 

@@ -4,23 +4,23 @@
 //! with a store is undefined behaviour, so the load is an `asm!` instruction: the compiler knows nothing of what it
 //! read, and (no `pure`) neither repeats nor drops it. The result is only a set of *candidate* lanes: the caller
 //! reloads the candidate slot atomically and compares again, so a torn or stale vector can cost time but never gives a
-//! wrong answer. (`contains` reloads nothing: it asks whether an entry needs no change, and the MAC's next frame
-//! corrects a stale yes.) Missing a matching lane would need the load to tear *inside* an aligned 8-byte word, which no
-//! x86 processor does: processors with AVX read aligned 16-byte pieces whole (Intel SDM volume 3, "Guaranteed Atomic
+//! wrong answer. Missing a matching lane would need the load to tear *inside* an aligned 8-byte word, which no x86
+//! processor does: processors with AVX read aligned 16-byte pieces whole (Intel SDM volume 3, "Guaranteed Atomic
 //! Operations"; AMD says the same), and loads are not reordered with the atomic loads around them ("Memory Ordering").
 //! The tests run all kernels against a writer that displaces entries continuously.
 #![allow(unsafe_code, reason = "vector loads that may race have no safe form")]
 
 use std::arch::asm;
 use std::arch::x86_64::{
-    __m256i, __m512i, _mm256_castsi256_ps, _mm256_cmpeq_epi64, _mm256_movemask_ps,
-    _mm256_packs_epi32, _mm256_permute4x64_epi64, _mm256_set1_epi64x, _mm512_cmpeq_epi64_mask,
-    _mm512_set1_epi64, _mm512_testn_epi64_mask, _mm512_xor_si512,
+    __m256i, __m512i, _mm256_castsi256_ps, _mm256_cmpeq_epi32, _mm256_cmpeq_epi64,
+    _mm256_movemask_ps, _mm256_packs_epi32, _mm256_permute4x64_epi64, _mm256_set1_epi32,
+    _mm256_set1_epi64x, _mm512_set1_epi64, _mm512_testn_epi64_mask, _mm512_xor_si512,
 };
 
 use super::bucket::Bucket;
 use super::kernel::{BucketRef, Burst, Kernel, Probe};
 use super::word::IDENTITY;
+use crate::sync::Ordering;
 
 /// Mask of the lanes that hold entries. Lane 0 is the meta word and never matches.
 const SLOTS: u32 = 0xfe;
@@ -52,9 +52,9 @@ impl Probe for Avx2 {
 
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "the innermost step of a lookup")]
-    fn contains(self, bucket: BucketRef<'_>, word: u64) -> bool {
+    fn candidate(self, bucket: BucketRef<'_>, key: u64) -> u64 {
         // SAFETY: `self` proves that the processor has AVX2.
-        unsafe { contains_avx2(bucket.0, word) }
+        unsafe { candidate_avx2(bucket.0, key) }
     }
 }
 
@@ -115,9 +115,9 @@ impl Probe for Avx512 {
 
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "the innermost step of a lookup")]
-    fn contains(self, bucket: BucketRef<'_>, word: u64) -> bool {
-        // SAFETY: `self` proves that the processor has AVX-512 F.
-        unsafe { contains_avx512(bucket.0, word) }
+    fn candidate(self, bucket: BucketRef<'_>, key: u64) -> u64 {
+        // SAFETY: `self` proves that the processor has AVX2 too.
+        unsafe { candidate_avx2(bucket.0, key) }
     }
 }
 
@@ -182,36 +182,42 @@ fn probe_avx2(bucket: &Bucket, identity: u64) -> u32 {
     let equal =
         _mm256_packs_epi32(_mm256_cmpeq_epi64(low, wanted), _mm256_cmpeq_epi64(high, wanted));
     // Packing leaves the lanes in the order 0 1 4 5 2 3 6 7.
-    slots(_mm256_permute4x64_epi64::<0b11_01_10_00>(equal))
+    let equal = _mm256_permute4x64_epi64::<0b11_01_10_00>(equal);
+    _mm256_movemask_ps(_mm256_castsi256_ps(equal)).cast_unsigned() & SLOTS
 }
+
+/// Maps the comparison mask of `candidate_avx2` to a matching lane, or to the last one. Never to the meta word.
+static MATCHING_LANE: [u8; 256] = {
+    // The order in which `vshufps` leaves the lanes.
+    let order = [0, 1, 4, 5, 2, 3, 6, 7];
+    let (mut lanes, mut mask) = ([7; 256], 2_usize);
+    while mask < lanes.len() {
+        lanes[mask] = order[mask.ilog2() as usize];
+        mask += 1;
+    }
+    lanes
+};
 
 #[inline]
 #[target_feature(enable = "avx2")]
-fn contains_avx2(bucket: &Bucket, word: u64) -> bool {
-    let wanted = _mm256_set1_epi64x(word.cast_signed());
+fn candidate_avx2(bucket: &Bucket, key: u64) -> u64 {
     let words = bucket.words().as_ptr();
-    let (low, high): (__m256i, __m256i);
+    let upper_halves: __m256i;
     // SAFETY: `words` points at 64 readable, 64-byte aligned bytes that outlive the borrow. The block only reads, and
     // races only with atomic stores of aligned 8-byte words.
     unsafe {
         asm!(
-            "vpcmpeqq {low}, {wanted}, [{words}]",
-            "vpcmpeqq {high}, {wanted}, [{words} + 32]",
-            wanted = in(ymm_reg) wanted,
+            "vmovaps {halves}, [{words}]",
+            "vshufps {halves}, {halves}, [{words} + 32], 0xdd",
             words = in(reg) words,
-            low = out(ymm_reg) low,
-            high = out(ymm_reg) high,
+            halves = out(ymm_reg) upper_halves,
             options(nostack, preserves_flags, readonly),
         );
     }
-    slots(_mm256_packs_epi32(low, high)) != 0
-}
-
-/// Returns a bit mask of the eight comparison results, without the meta word's lane.
-#[inline]
-#[target_feature(enable = "avx2")]
-fn slots(equal: __m256i) -> u32 {
-    _mm256_movemask_ps(_mm256_castsi256_ps(equal)).cast_unsigned() & SLOTS
+    let wanted = _mm256_set1_epi32(((key >> 32) as u32).cast_signed());
+    let equal = _mm256_castsi256_ps(_mm256_cmpeq_epi32(upper_halves, wanted));
+    let lane = MATCHING_LANE[_mm256_movemask_ps(equal).cast_unsigned() as usize & 0xff];
+    bucket.slot(lane.into()).load(Ordering::Acquire)
 }
 
 /// Loads a bucket's cache line.
@@ -239,11 +245,4 @@ fn probe_avx512(bucket: &Bucket, identity: u64) -> u32 {
     let difference = _mm512_xor_si512(line(bucket), _mm512_set1_epi64(identity.cast_signed()));
     let same = _mm512_testn_epi64_mask(difference, _mm512_set1_epi64(IDENTITY.cast_signed()));
     u32::from(same) & SLOTS
-}
-
-#[inline]
-#[target_feature(enable = "avx512f")]
-fn contains_avx512(bucket: &Bucket, word: u64) -> bool {
-    let wanted = _mm512_set1_epi64(word.cast_signed());
-    u32::from(_mm512_cmpeq_epi64_mask(line(bucket), wanted)) & SLOTS != 0
 }

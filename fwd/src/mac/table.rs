@@ -5,7 +5,7 @@ use bridge_model::types::{BridgePortId, Fid};
 use super::age::AgeEpoch;
 use super::batch::{HomeBuckets, KeyHasher};
 use super::bucket::Bucket;
-use super::kernel::{BucketRef, Kernel};
+use super::kernel::{self, BucketRef, Kernel};
 use super::memory::Buckets;
 use super::permute::{self, Seed};
 use super::word::{ALTERNATE, Word};
@@ -122,18 +122,31 @@ impl MacTable {
         HomeBuckets { lines: self.buckets.lines(), identity: !self.mask }
     }
 
+    /// Prefetches the alternate bucket of a key.
+    #[inline]
+    pub(crate) fn prefetch_alternate(&self, key: Hashed) {
+        kernel::prefetch(self.alternate(key));
+    }
+
     /// Looks up a key. Never misses a present entry, even during concurrent changes.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "must be compiled for the caller's kernel")]
     pub fn find<K: Kernel>(&self, kernel: K, key: Hashed) -> Option<Hit<'_>> {
         // Nearly every entry is in its home bucket, and a hit needs no version check.
         let hit = probe(kernel, self.buckets.lines().get(key.0), self.identity(key));
-        if hit.is_some() { hit } else { self.find_slow(kernel, key) }
+        if hit.is_some() {
+            return hit;
+        }
+        kernel.outlined(
+            #[inline(always)]
+            move || self.find_in_both(kernel, key),
+        )
     }
 
-    /// Looks up a key that missed the first probe. Not inlined, so that it takes no registers from the fast path.
-    #[inline(never)]
-    fn find_slow<K: Kernel>(&self, kernel: K, key: Hashed) -> Option<Hit<'_>> {
+    /// Looks up a key that missed a first probe of its home bucket.
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "must be compiled for the caller's kernel")]
+    pub(crate) fn find_in_both<K: Kernel>(&self, kernel: K, key: Hashed) -> Option<Hit<'_>> {
         let identity = self.identity(key);
         let home = self.buckets.lines().get(key.0);
         loop {
@@ -249,7 +262,7 @@ fn recheck(bucket: &Bucket, identity: u64) -> Option<Hit<'_>> {
 /// A snapshot of an entry, returned by a lookup.
 #[derive(Clone, Copy, Debug)]
 pub struct Hit<'t> {
-    word: Word,
+    pub(super) word: Word,
     slot: &'t AtomicU64,
 }
 

@@ -82,6 +82,12 @@ impl Word {
         Self(self.0 & !BRIDGE_PORT | u64::from(bridge_port.0) & BRIDGE_PORT)
     }
 
+    /// Returns this learned entry as a static one on the same bridge port.
+    #[inline]
+    pub(super) fn with_static_flag(self) -> Self {
+        Self(self.0 & !AGE | STATIC)
+    }
+
     /// Returns a static entry for the same key, on `bridge_port`.
     pub(super) fn made_static(self, bridge_port: BridgePortId) -> Self {
         Self::new_static(self.0 & (IDENTITY | ALTERNATE), bridge_port)

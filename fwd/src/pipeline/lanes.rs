@@ -80,6 +80,14 @@ impl Lanes {
         self
     }
 
+    /// Sets these lanes of `column` to `value`.
+    #[inline(always)]
+    pub(super) fn assign<T: Copy>(self, column: &mut [T; BURST], value: T) {
+        for (item, bit) in column.iter_mut().zip(BITS) {
+            *item = if self.0 & bit == 0 { *item } else { value };
+        }
+    }
+
     #[inline(always)]
     pub(super) const fn first(self) -> Option<usize> {
         if self.0 == 0 { None } else { Some(self.0.trailing_zeros() as usize % BURST) }

@@ -6,12 +6,12 @@ use bridge_model::catalog::reason::{DropReason, PuntReason};
 use bridge_model::types::{InterfaceId, UnderlayId};
 
 use super::encap::Flow;
-use super::lanes::{all_equal, fill, fold};
+use super::lanes::{Lanes, all_equal, fill, fold};
 use super::parse::{Control, Parsed, RxMeta, Selector};
 use crate::counters::TxMeta;
 use crate::frame::BURST;
 use crate::image::{ClassEntry, WideBridgePort, WideClass};
-use crate::mac::{Candidate, Clock, FreshEntry, Hashed, Identity};
+use crate::mac::{Candidate, Clock, FreshEntry, Hashed};
 
 /// A control frame that is removed from the burst before the lookup stages.
 #[derive(Clone, Copy, Debug)]
@@ -26,6 +26,10 @@ pub(super) enum Punted {
 pub(super) const ADDRESS: u64 = (1 << 48) - 1;
 /// The group (I/G) bit of a MAC address.
 pub(super) const GROUP: u64 = 1 << 40;
+
+/// Indices into the pairs of columns that a frame's two lookups fill.
+pub(super) const SOURCE: usize = 0;
+pub(super) const DESTINATION: usize = 1;
 
 /// The forwarding action for a frame: a bridge port's index in the image, or a drop or flood code that is greater than
 /// any index.
@@ -105,14 +109,13 @@ pub(super) struct Scratch {
     pub(super) destination_macs: [u64; BURST],
     /// The age clocks of the learning domains.
     pub(super) clocks: [Clock; BURST],
-    pub(super) sources: [Hashed; BURST],
-    pub(super) destinations: [Hashed; BURST],
+    /// The lookup keys, indexed by [`SOURCE`] and [`DESTINATION`].
+    pub(super) keys: [[Hashed; BURST]; 2],
     /// For each frame, the word that its source MAC's entry holds if the entry needs no move or refresh.
     pub(super) fresh_entries: [FreshEntry; BURST],
-    /// The identities of the destination keys. `candidates` holds the slots that may match them.
-    pub(super) identities: [Identity; BURST],
-    pub(super) candidates: [Candidate; BURST],
-    /// The destination bridge port numbers, later replaced by their indices in the image.
+    /// The slots that may hold the entries of `keys`.
+    pub(super) candidates: [[Candidate; BURST]; 2],
+    /// The destination bridge port numbers; 0 for a frame whose source entry needs an update.
     pub(super) found: [u64; BURST],
     /// The egress bridge ports.
     pub(super) bridge_ports: Pairs,
@@ -123,6 +126,10 @@ pub(super) struct Scratch {
     /// The TX metadata of rewritten frames. `egress_ifs` holds their egress interfaces.
     pub(super) tx_metas: [TxMeta; BURST],
     pub(super) egress_ifs: [InterfaceId; BURST],
+    /// The frames whose number in `found` is 0.
+    pub(super) unresolved: Lanes,
+    /// The unicast frames whose `keys` certainly have no entry.
+    pub(super) absent: [Lanes; 2],
     /// Control frames to remove from the burst, by ascending index.
     pub(super) punted: ArrayVec<(usize, Punted), BURST>,
 }
@@ -139,17 +146,17 @@ impl Scratch {
             source_macs: [0; BURST],
             destination_macs: [0; BURST],
             clocks: [Clock::default(); BURST],
-            sources: [Hashed::default(); BURST],
-            destinations: [Hashed::default(); BURST],
+            keys: [[Hashed::default(); BURST]; 2],
             fresh_entries: [FreshEntry::default(); BURST],
-            identities: [Identity::default(); BURST],
-            candidates: [Candidate::default(); BURST],
+            candidates: [[Candidate::default(); BURST]; 2],
             found: [0; BURST],
             bridge_ports: Pairs([[0; BURST]; 2]),
             flows: [Flow::default(); BURST],
             tags: [0; BURST],
             tx_metas: [TxMeta::default(); BURST],
             egress_ifs: [InterfaceId(0); BURST],
+            unresolved: Lanes::NONE,
+            absent: [Lanes::NONE; 2],
             punted: ArrayVec::new(),
         }
     }

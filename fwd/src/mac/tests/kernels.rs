@@ -19,13 +19,13 @@ impl Burst for Probe<'_> {
     }
 }
 
-struct Contains<'a>(&'a Bucket, u64);
+struct Candidate<'a>(&'a Bucket, u64);
 
-impl Burst for Contains<'_> {
-    type Output = bool;
+impl Burst for Candidate<'_> {
+    type Output = u64;
 
-    fn run<K: Kernel>(self, kernel: K) -> bool {
-        kernel.contains(BucketRef(self.0), self.1)
+    fn run<K: Kernel>(self, kernel: K) -> u64 {
+        kernel.candidate(BucketRef(self.0), self.1)
     }
 }
 
@@ -82,9 +82,13 @@ proptest! {
         let expected = words.iter().enumerate().skip(1).map(lane).sum::<u32>();
         for isa in Isa::available() {
             prop_assert_eq!(isa.run(Probe(bucket, identity)), expected, "{}", isa.name());
-            for word in words.iter().chain([&identity]) {
-                let is_in_slot = words[1..].contains(word);
-                prop_assert_eq!(isa.run(Contains(bucket, *word)), is_in_slot, "{}", isa.name());
+            for key in words.iter().chain([&identity]) {
+                let candidate = isa.run(Candidate(bucket, *key));
+                let is_similar = |word: &u64| word >> 32 == key >> 32;
+                prop_assert!(candidate == 0 || words[1..].contains(&candidate), "{}", isa.name());
+                if words[1..].iter().any(is_similar) {
+                    prop_assert!(is_similar(&candidate), "{}", isa.name());
+                }
             }
         }
     }

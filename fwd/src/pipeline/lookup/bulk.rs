@@ -4,15 +4,14 @@
 //! [per-frame lookup](super::slow_path).
 #![expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
 
-use std::hint::select_unpredictable;
-
 use bridge_model::types::BridgePortId;
 
+use super::probe::probe_burst;
 use super::{Destination, Source, check_destination, check_source, destination};
 use crate::counters::{CounterWriter, VidCounters};
-use crate::frame::{BURST, Io, Stage};
+use crate::frame::{BURST, Io};
 use crate::image::{BridgePortImage, ClassEntry, Image, InterfaceImage};
-use crate::mac::{AgeTable, Candidate, Hashed, HomeBucket, Kernel, MacTable};
+use crate::mac::{AgeTable, Kernel};
 use crate::pipeline::lanes::{Lanes, all_equal, fill, for_lanes, sum};
 use crate::pipeline::parse::{Parsed, RxMeta};
 use crate::pipeline::scratch::{Action, Scratch};
@@ -39,11 +38,21 @@ pub(in crate::pipeline) fn load_age_clocks(
 
 #[inline(never)]
 fn load_each_clock(ages: &AgeTable, scratch: &mut Scratch, count: usize, vids: VidCounters<'_>) {
-    for index in 0..count.min(BURST) {
+    for_each_frame(count, |index| {
         let class = scratch.class(index).entry();
         scratch.clocks[index] = ages.clock(class.word.fid());
         vids.count_rx(class.vid_counter, 1, scratch.rx_metas[index].wire_len());
+    });
+}
+
+/// Runs a short scalar `step` for each of `count` frames, unrolled four times.
+#[inline(always)]
+fn for_each_frame(count: usize, mut step: impl FnMut(usize)) {
+    let count = count.min(BURST);
+    for group in 0..count / 4 {
+        (0..4).for_each(|lane| step(4 * group + lane));
     }
+    (count & !3..count).for_each(step);
 }
 
 /// Looks up `count` frames. If they share one `class` and all go to one bridge port, returns its index and image.
@@ -66,13 +75,7 @@ pub(in crate::pipeline) fn lookup_burst<'i, K: Kernel, I: Io>(
     {
         return Some(found);
     }
-    let mut homes = [[image.mac.homes().of(Hashed::default()); BURST]; 2];
-    hash_burst(&image.mac, scratch, &mut homes, count);
-    for index in 0..count.min(I::PREFETCH_AHEAD).min(BURST) {
-        prefetch(&homes, index);
-    }
-    io.stage_done(Stage::Hash);
-    probe_burst(kernel, io, scratch, &homes, count);
+    probe_burst(kernel, io, &image.mac, scratch, count);
     let class = class?;
     let number = u16::try_from(scratch.found[0]).ok().filter(|number| *number != 0)?;
     if !all_equal(&scratch.found, count, |number| number) {
@@ -104,71 +107,6 @@ fn lookup_one<K: Kernel>(
     if needs_update { None } else { Some(destination(kernel, image, &parsed.class, keys)) }
 }
 
-/// The home bucket of each frame's source MAC (first array) and destination MAC (second array).
-type Homes<'t> = [[HomeBucket<'t>; BURST]; 2];
-
-/// Hashes the source and destination keys of `count` frames, and computes their home buckets.
-#[inline(always)]
-fn hash_burst<'t>(table: &'t MacTable, scratch: &mut Scratch, homes: &mut Homes<'t>, count: usize) {
-    let (keys, buckets) = (table.hasher(), table.homes());
-    for_lanes(
-        count,
-        #[inline(always)]
-        |index| {
-            let word = scratch.class(index).entry().word;
-            let source = keys.hash(word.fid(), scratch.source_macs[index]);
-            let destination = keys.hash(word.fid(), scratch.destination_macs[index]);
-            scratch.sources[index] = source;
-            scratch.fresh_entries[index] =
-                keys.fresh_entry(source, word.bridge_port(), scratch.clocks[index]);
-            scratch.destinations[index] = destination;
-            scratch.identities[index] = keys.identity(destination);
-            homes[0][index] = buckets.of(source);
-            homes[1][index] = buckets.of(destination);
-        },
-    );
-}
-
-#[inline(always)]
-fn prefetch(homes: &Homes<'_>, index: usize) {
-    homes[0][index].prefetch();
-    homes[1][index].prefetch();
-}
-
-/// Stores the destination bridge port number of `count` frames. The number is 0 unless the source entry needs no update
-/// and the destination entry is in its home bucket. Buckets are prefetched [`Io::PREFETCH_AHEAD`] frames early. No
-/// branch depends on a bucket, and frames that are already dropped are probed too.
-#[inline(always)]
-fn probe_burst<K: Kernel, I: Io>(
-    kernel: K,
-    io: &I,
-    scratch: &mut Scratch,
-    homes: &Homes<'_>,
-    count: usize,
-) {
-    let (count, ahead) = (count.min(BURST), I::PREFETCH_AHEAD);
-    let early = if ahead == 0 { 0 } else { count.saturating_sub(ahead) };
-    for (index, later) in (0..early).zip(ahead..BURST) {
-        prefetch(homes, later);
-        io.prefetch_next_burst(index);
-        probe_one(kernel, scratch, homes, index);
-    }
-    for index in early..count {
-        io.prefetch_next_burst(index);
-        probe_one(kernel, scratch, homes, index);
-    }
-    for_lanes(count, |index| {
-        scratch.found[index] = scratch.candidates[index].bridge_port(scratch.identities[index]);
-    });
-}
-
-#[inline(always)]
-fn probe_one<K: Kernel>(kernel: K, scratch: &mut Scratch, homes: &Homes<'_>, index: usize) {
-    let candidate = homes[1][index].candidate(kernel, scratch.identities[index]);
-    let is_unchanged = homes[0][index].contains(kernel, scratch.fresh_entries[index]);
-    scratch.candidates[index] = select_unpredictable(is_unchanged, candidate, Candidate::default());
-}
-
 /// Returns the `undecided` frames that may be sent to the bridge port that the bulk lookup found, and stores their
 /// actions and bridge ports. The actions of the other undecided frames are unspecified afterwards.
 #[inline(always)]
@@ -178,35 +116,51 @@ pub(in crate::pipeline) fn resolve_known(
     count: usize,
     undecided: Lanes,
 ) -> Lanes {
-    let no_target = Lanes::select(
+    let found = undecided - scratch.unresolved;
+    if found == Lanes::NONE {
+        return Lanes::NONE;
+    }
+    for_lanes(
         count,
         #[inline(always)]
         |index| {
-            let (class, number) = (scratch.class(index), scratch.found[index]);
-            scratch.found[index] = class.index(number);
-            (number == 0) | (number == class.bridge_port())
+            let (action, number) = (scratch.actions[index], scratch.found[index]);
+            let to = usize::try_from(scratch.class(index).index(number)).unwrap_or(0);
+            scratch.actions[index] =
+                if action == Action::FLOOD { Action::send(to) } else { action };
         },
     );
-    if undecided - no_target == Lanes::NONE {
-        return Lanes::NONE;
+    load_bridge_ports(&image.bridge_ports, scratch, count);
+    let refused = Lanes::select(
+        count,
+        #[inline(always)]
+        |index| {
+            let (class, to) = (scratch.class(index), scratch.bridge_port(index));
+            let is_hairpin = scratch.found[index] == class.bridge_port();
+            is_hairpin | !to.is_used() | to.may_violate_split_horizon(class)
+        },
+    );
+    if image.live.underlay.are_all_peers_up() {
+        return found - refused;
     }
-    let usable = load_bridge_ports(image, scratch, count, undecided - no_target);
-    usable
-        - Lanes::select(
-            count,
-            #[inline(always)]
-            |index| scratch.bridge_port(index).may_violate_split_horizon(scratch.class(index)),
-        )
+    retain_usable(image, scratch, found - refused)
 }
 
-/// Loads the bridge port of each frame, and returns the frames whose bridge port is usable.
+/// Loads the bridge port that each frame's action names, or an unused one.
 #[inline(never)]
-fn load_bridge_ports(image: &Image, scratch: &mut Scratch, count: usize, lanes: Lanes) -> Lanes {
-    lanes.retain_with(&mut scratch.actions[..count.min(BURST)], |index, action| {
-        let bridge_port = usize::try_from(scratch.found[index]).unwrap_or(usize::MAX);
-        let Some(to) = image.bridge_ports.get(bridge_port) else { return false };
-        *action = Action::send(bridge_port);
-        scratch.bridge_ports.set(index, to.wide().0);
-        image.is_usable(&to.wide().image())
-    })
+fn load_bridge_ports(bridge_ports: &[BridgePortImage], scratch: &mut Scratch, count: usize) {
+    for_each_frame(count, |index| {
+        if let Some(to) = bridge_ports.get(scratch.actions[index].bridge_port()) {
+            scratch.bridge_ports.set(index, to.wide().0);
+        } else {
+            std::hint::cold_path();
+            scratch.bridge_ports.set(index, BridgePortImage::UNUSED.wide().0);
+        }
+    });
+}
+
+/// Returns the `lanes` whose bridge port is not a peer that is down.
+#[inline(never)]
+fn retain_usable(image: &Image, scratch: &Scratch, lanes: Lanes) -> Lanes {
+    lanes.retain(|index| image.is_usable(&scratch.bridge_port(index).image()))
 }

@@ -3,6 +3,7 @@
 mod arp_nd;
 mod bulk;
 mod learn_filter;
+mod probe;
 mod slow_path;
 
 use bridge_model::catalog::reason::DropReason;

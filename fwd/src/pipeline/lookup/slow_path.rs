@@ -11,7 +11,7 @@ use crate::mac::{Hashed, Kernel};
 use crate::pipeline::egress::{Egress, Ingress};
 use crate::pipeline::lanes::Lanes;
 use crate::pipeline::parse::Parsed;
-use crate::pipeline::scratch::{Action, GROUP, Scratch};
+use crate::pipeline::scratch::{Action, DESTINATION, GROUP, SOURCE, Scratch};
 use crate::storm::{StormBuckets, StormDirection, StormKind};
 
 /// The state of the slow lookup for one burst.
@@ -62,7 +62,7 @@ impl<'s, F: Frame> SlowLookup<'s, F> {
                 (waiting, known) = (waiting | later, known - later);
             }
             if self.storm_dropped.contains(index) {
-                waiting = self.drop_similar(kernel, scratch, index, waiting);
+                waiting = self.drop_similar(scratch, index, waiting);
             } else if requests.contains(index)
                 && let Some(frame) = frames.get_mut(index)
             {
@@ -85,7 +85,7 @@ impl<'s, F: Frame> SlowLookup<'s, F> {
         if is_group {
             return Action::FLOOD;
         }
-        let keys = (scratch.sources[index], scratch.destinations[index]);
+        let keys = (scratch.keys[SOURCE][index], scratch.keys[DESTINATION][index]);
         match super::destination(kernel, self.image, &scratch.class(index).entry(), keys) {
             Destination::BridgePort(bridge_port) => Action::send(bridge_port),
             Destination::Drop(reason) => Action::drop(reason),
@@ -100,16 +100,14 @@ impl<'s, F: Frame> SlowLookup<'s, F> {
     /// still wait.
     #[inline(always)]
     #[expect(clippy::needless_bitwise_bool, reason = "a branch would end the vector code")]
-    fn drop_similar<K: Kernel>(
-        &mut self,
-        kernel: K,
-        scratch: &mut Scratch,
-        first: usize,
-        waiting: Lanes,
-    ) -> Lanes {
+    fn drop_similar(&mut self, scratch: &mut Scratch, first: usize, waiting: Lanes) -> Lanes {
         let (parsed, class, action) =
             (scratch.get(first), scratch.class(first), scratch.actions[first]);
-        if waiting.first().is_none_or(|next| scratch.class(next) != class) {
+        let is_similar = |next| {
+            scratch.class(next) == class
+                && (parsed.is_group() || scratch.absent[DESTINATION].contains(next))
+        };
+        if !waiting.first().is_some_and(is_similar) {
             return waiting;
         }
         let others = Lanes::select(
@@ -128,12 +126,9 @@ impl<'s, F: Frame> SlowLookup<'s, F> {
             // Dropped multicast teaches no MAC, so it can be refused ahead of earlier frames.
             waiting - others
         } else {
-            self.learn_from_unknown(kernel, scratch, &parsed, waiting.before(waiting & others))
+            self.learn_from_unknown(scratch, &parsed, waiting.before(waiting & others))
         };
-        let mut rest = refused;
-        while let Some(index) = rest.pop() {
-            scratch.actions[index] = action;
-        }
+        refused.assign(&mut scratch.actions, action);
         self.egress.counters.count_storm_drops(
             StormDirection::In,
             parsed.class.vid_counter,
@@ -143,40 +138,34 @@ impl<'s, F: Frame> SlowLookup<'s, F> {
         waiting - refused
     }
 
-    /// Learns from unknown unicast frames that storm control drops. Scans frames of the same class as `parsed` for as
+    /// Learns from unknown unicast frames that storm control drops. Takes frames of the same class as `parsed` for as
     /// long as the destination is unknown and the source is new or unchanged. Reports the new sources, and returns the
-    /// scanned frames.
+    /// frames taken.
     #[inline(always)]
-    fn learn_from_unknown<K: Kernel>(
-        &mut self,
-        kernel: K,
-        scratch: &Scratch,
-        parsed: &Parsed,
-        lanes: Lanes,
-    ) -> Lanes {
-        let (homes, iteration) = (self.image.mac.homes(), self.image.live.iteration());
-        let bridge_port = (parsed.class.word.fid(), parsed.class.word.bridge_port());
+    fn learn_from_unknown(&mut self, scratch: &Scratch, parsed: &Parsed, lanes: Lanes) -> Lanes {
         // For a source without an entry, the source check does not depend on the MAC, so run it once for all frames.
         let if_new = check_source(self.image, self.interface, parsed, None);
-        let passes = !matches!(if_new, Source::Drop(_));
-        let (mut rest, mut unchanged) = (lanes, Lanes::NONE);
-        while let Some(index) = rest.first()
-            && homes.is_definite_miss(kernel, scratch.destinations[index])
-        {
-            let source = scratch.sources[index];
-            if !(passes && homes.is_definite_miss(kernel, source)) {
-                if !homes.of(source).contains(kernel, scratch.fresh_entries[index]) {
-                    break;
-                }
-                unchanged.insert(index);
-            }
-            rest.pop();
+        let new = scratch.absent[SOURCE];
+        let mut passing = if matches!(if_new, Source::Drop(_)) { Lanes::NONE } else { new };
+        if lanes - new != Lanes::NONE && !self.may_have_moved {
+            let (entries, fresh) = (&scratch.candidates[SOURCE], &scratch.fresh_entries);
+            passing = passing
+                | Lanes::select(
+                    BURST,
+                    #[inline(always)]
+                    |index| entries[index].is_unchanged(fresh[index]),
+                );
         }
+        let taken = lanes.before(lanes - (passing & scratch.absent[DESTINATION]));
         if if_new == Source::New {
-            let macs = (&scratch.source_macs, lanes - rest - unchanged);
-            self.learn.report_new_burst(bridge_port, macs, iteration, &mut self.egress.counters);
+            self.learn.report_new_burst(
+                (parsed.class.word.fid(), parsed.class.word.bridge_port()),
+                (&scratch.source_macs, taken & new),
+                self.image.live.iteration(),
+                &mut self.egress.counters,
+            );
         }
-        lanes - rest
+        taken
     }
 
     /// Checks a source MAC and refreshes its entry. An active MAC needs a store only once in many seconds.
@@ -187,15 +176,19 @@ impl<'s, F: Frame> SlowLookup<'s, F> {
         scratch: &Scratch,
         index: usize,
     ) -> Option<DropReason> {
-        let (source, unchanged) = (scratch.sources[index], scratch.fresh_entries[index]);
-        if self.image.mac.homes().of(source).contains(kernel, unchanged) {
+        if !self.may_have_moved
+            && scratch.candidates[SOURCE][index].is_unchanged(scratch.fresh_entries[index])
+        {
             return None;
         }
-        self.update_source(kernel, &scratch.get(index), source)
+        kernel.outlined(
+            #[inline(always)]
+            move || self.update_source(kernel, &scratch.get(index), scratch.keys[SOURCE][index]),
+        )
     }
 
     /// Handles a source whose entry may need to be created, moved or refreshed.
-    #[inline(never)]
+    #[inline(always)]
     fn update_source<K: Kernel>(
         &mut self,
         kernel: K,
