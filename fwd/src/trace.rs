@@ -169,8 +169,7 @@ impl<'i> Tracer<'i> {
     /// Traces the inner frame of a tunnel packet.
     fn decapsulate(&mut self, tunnelled: &Tunnelled, frame: &[u8]) -> Result<Verdict, DropReason> {
         let inner = frame.get(tunnelled.start..tunnelled.end).unwrap_or_default();
-        let source = self.image.underlay.sources.get(usize::from(tunnelled.peer));
-        self.port = source.map_or(PortSlot::UNATTRIBUTED, |source| source.slot);
+        self.port = tunnelled.slot;
         self.steps.push(Step::Tunnelled { peer: PeerId(tunnelled.peer), inner: inner.to_vec() });
         let mut parsed = admit_inner(self.image, tunnelled, inner, frame.len())?;
         let mut opened = HeapFrame::new(frame);

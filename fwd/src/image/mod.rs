@@ -50,7 +50,9 @@ pub(crate) use class::{BridgePortRange, ClassEntry, ClassKind, ClassTable, Class
 pub use error::ImageError;
 pub(crate) use lag::{LagImage, LagMemberImage};
 pub(crate) use peer::{Format, PathImage, PeerImage};
-pub(crate) use underlay::{LinkImage, SourceImage, UnderlayImage, VniImage};
+pub(crate) use underlay::{
+    LinkImage, Sender, SourceImage, Sources, UnderlayImage, VniImage, VniKey,
+};
 
 /// The immutable forwarding tables that workers read.
 #[derive(Clone, Debug)]

@@ -10,12 +10,12 @@
 //! the rows fit the L2 cache (4094 VNIs: 128 KiB), and a burst's lookups overlap.
 
 mod bridges;
+mod sources;
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::IpAddr;
 use std::sync::Arc;
 
-use bridge_model::compile::{Encapsulation, PeerTable, Tables, UnderlayLinkTable, UnderlayTable};
-use bridge_model::topology::SendsTo;
+use bridge_model::compile::{Tables, UnderlayLinkTable, UnderlayTable};
 use bridge_model::types::{BridgePortId, Fid, InterfaceId, SegmentId, Tpid, UnderlayId, VlanId};
 use wire::tunnel::Mark;
 
@@ -27,11 +27,12 @@ use super::lag::Lags;
 use super::rows::Rows;
 use super::{
     BridgePortImage, BridgePortRange, ClassEntry, ClassWord, FidImage, Image, ImageError,
-    InterfaceImage, PeerImage, Push, ReservedImage,
+    InterfaceImage, Push, ReservedImage,
 };
 use crate::counters::PortSlot;
 use crate::pipeline::is_reserved;
-use crate::underlay::AtomicPeer;
+
+pub(crate) use self::sources::{Sender, SourceImage, Sources};
 
 /// The ingress side of the underlay.
 #[derive(Clone, Debug)]
@@ -40,22 +41,16 @@ pub(crate) struct UnderlayImage {
     links: Box<[LinkImage]>,
     /// Each link once for every interface that its frames arrive on.
     by_interface: Box<[(InterfaceId, LinkImage)]>,
-    /// The peers' ingress data, indexed by [`PeerId`](bridge_model::types::PeerId).
-    pub(crate) sources: Box<[SourceImage]>,
+    pub(crate) sources: Sources,
     /// Local addresses, ascending.
     local: Box<[IpAddr]>,
-    by_v4: Index<u32>,
-    by_v6: Index<u128>,
     vnis: Box<[VniImage]>,
     rows: Rows,
     /// Some bridge clamps the TCP MSS.
     pub(crate) has_mss_clamp: bool,
-    /// Number of segments per row.
-    segments: u8,
+    pub(crate) columns: Columns,
     /// UDP ports of VXLAN, ascending.
     vxlan_ports: Box<[u16]>,
-    /// Whether some peer uses a tunnel format, indexed by "is IPv6" and "is GRE".
-    formats: [[bool; 2]; 2],
     /// Actions for reserved destinations inside tunnels.
     pub(crate) reserved: Option<Box<ReservedImage>>,
     pub(crate) groups: Arc<GroupsImage>,
@@ -80,41 +75,26 @@ pub(crate) struct LinkImage {
     pub(crate) kernel: Option<usize>,
 }
 
-/// The ingress side of a peer.
-#[derive(Clone, Debug)]
-pub(crate) struct SourceImage {
-    pub(crate) state: Arc<AtomicPeer>,
-    /// The local address in wire order, as little-endian words.
-    pub(crate) local: [u64; 2],
-    /// The counter slot of the peer's frames.
-    pub(crate) slot: PortSlot,
-    /// The VXLAN UDP port; 0 for GRE.
-    pub(crate) vxlan_port: u16,
-    /// Whether a zero UDP checksum is accepted. Always true over IPv4.
-    pub(crate) accepts_zero_checksum: bool,
-    /// The peer has a BFD session.
-    pub(crate) has_bfd: bool,
-    /// The bits of a received mark that are valid: all from a Sluice host, none from an external VTEP.
-    valid_mark_bits: u8,
-    /// For an external VTEP, the mark given to all its frames.
-    fixed_mark: Mark,
+/// The layout of a bridge's row: a column for each peer, and again for each segment.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Columns {
+    peers: u16,
+    segments: u8,
 }
 
-impl SourceImage {
-    /// Whether the peer is a Sluice host.
-    #[inline]
-    pub(crate) const fn is_host(&self) -> bool {
-        self.valid_mark_bits != 0
-    }
-
-    /// Returns the mark of a frame that the peer sent with `received` beside the VNI.
-    #[inline]
-    pub(crate) const fn mark(&self, received: Mark) -> Mark {
-        Mark(received.0 & self.valid_mark_bits | self.fixed_mark.0)
+impl Columns {
+    /// Returns the column that holds the bridge port for a frame from this peer with this mark.
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "in the loop over a burst")]
+    pub(crate) const fn of(self, peer: u16, mark: Mark) -> u64 {
+        let segment = mark.segment().0 as u64;
+        peer as u64 + self.peers as u64 * if segment > self.segments as u64 { 0 } else { segment }
     }
 }
 
-const _: () = assert!(size_of::<SourceImage>() <= 32, "two to a cache line");
+/// A VNI prepared for [`UnderlayImage::vni_if_up`]: `first slot:32 | flag UP:8 | VNI:24`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct VniKey(pub(crate) u64);
 
 /// The ingress side of a bridge, looked up by VNI.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -199,17 +179,6 @@ impl UnderlayImage {
             by_interface.extend(tables.interfaces_of_link(link).into_iter().map(|on| (on, image)));
             links.push(image);
         }
-        let sources =
-            table.peers.iter().zip(peers).map(|(peer, image)| source(peer, image)).collect();
-        let remotes = || table.peers.iter().enumerate();
-        let v4 = remotes().filter_map(|(peer, table)| match table.remote {
-            IpAddr::V4(address) => Some((address.to_bits(), peer)),
-            IpAddr::V6(_) => None,
-        });
-        let v6 = remotes().filter_map(|(peer, table)| match table.remote {
-            IpAddr::V4(_) => None,
-            IpAddr::V6(address) => Some((address.to_bits(), peer)),
-        });
         let updated = previous.map(|image| Bridges::updated(image, table)).transpose()?.flatten();
         let Bridges { mut vnis, rows, segments } =
             updated.map_or_else(|| Bridges::new(table), Ok)?;
@@ -232,16 +201,13 @@ impl UnderlayImage {
         Ok(Self {
             links: links.into(),
             by_interface: by_interface.into(),
-            sources,
+            sources: Sources::new(table.peers.iter(), peers),
             local: local.into(),
-            by_v4: Index::new(v4.collect()),
-            by_v6: Index::new(v6.collect()),
             vnis,
             rows,
             has_mss_clamp,
-            segments,
+            columns: Columns { peers: u16::try_from(peers.len()).unwrap_or(u16::MAX), segments },
             vxlan_ports: vxlan_ports.into(),
-            formats: formats(table.peers.iter()),
             reserved,
             groups,
         })
@@ -254,11 +220,9 @@ impl UnderlayImage {
         lines.push(format!("{count} VNIs, {:?}", self.groups));
         for vni in table.vnis.keys().filter_map(|vni| self.vni(vni.get())) {
             let marks = (0..=segments(table, table.vnis.values())).map(SegmentId).map(Mark::from);
-            let columns = marks.flat_map(|mark| {
-                (0..)
-                    .zip(&self.sources)
-                    .map(move |(peer, source)| self.column(peer, source.mark(mark)))
-            });
+            let peers = 0..self.columns.peers;
+            let columns =
+                marks.flat_map(|mark| peers.clone().map(move |peer| self.columns.of(peer, mark)));
             let row: Vec<_> = columns.map(|column| self.bridge_port(vni, column)).collect();
             let is_stale = vni.range != image.fid(vni.fid).bridge_ports;
             let rest = VniImage { row: 0, range: BridgePortRange::EMPTY, ..*vni };
@@ -280,15 +244,9 @@ impl UnderlayImage {
         self.by_interface.iter().filter(move |(on, _)| *on == interface).map(|(_, link)| link)
     }
 
-    /// Whether some peer is reached in this tunnel format.
-    #[inline]
-    pub(crate) const fn has_format(&self, is_v6: bool, is_gre: bool) -> bool {
-        self.formats[is_v6 as usize][is_gre as usize]
-    }
-
     /// Whether some peer is reached by GRE.
     pub(crate) const fn has_gre(&self) -> bool {
-        self.has_format(false, true) || self.has_format(true, true)
+        self.sources.has_format(false, true) || self.sources.has_format(true, true)
     }
 
     /// Whether `address` is a local address.
@@ -301,50 +259,34 @@ impl UnderlayImage {
         self.vxlan_ports.binary_search(&port).is_ok()
     }
 
-    /// Returns the number and ingress data of the peer with this address.
-    pub(crate) fn peer(&self, address: IpAddr) -> Option<(u16, &SourceImage)> {
-        match address {
-            IpAddr::V4(address) => self.peer_v4(address),
-            IpAddr::V6(address) => self.peer_v6(address),
-        }
-    }
-
-    /// Looks up an IPv4 peer.
-    #[inline(always)]
-    #[expect(clippy::inline_always, reason = "in the loop over a burst")]
-    pub(crate) fn peer_v4(&self, address: Ipv4Addr) -> Option<(u16, &SourceImage)> {
-        let peer = self.by_v4.find(address.to_bits())?;
-        self.sources.get(usize::from(peer)).map(|source| (peer, source))
-    }
-
-    /// Looks up an IPv6 peer.
-    #[inline(always)]
-    #[expect(clippy::inline_always, reason = "in the loop over a burst")]
-    pub(crate) fn peer_v6(&self, address: Ipv6Addr) -> Option<(u16, &SourceImage)> {
-        let peer = self.by_v6.find(address.to_bits())?;
-        self.sources.get(usize::from(peer)).map(|source| (peer, source))
-    }
-
     /// Looks up a bridge by the low 24 bits of `vni`.
+    pub(crate) fn vni(&self, vni: u32) -> Option<&VniImage> {
+        let at = first_slot((vni & VNI).into(), self.vnis.len());
+        self.find_vni(at, vni & VNI, VNI).filter(|image| image.key != 0)
+    }
+
+    /// Returns a function for vector code that prepares the low 24 bits of a word for [`Self::vni_if_up`].
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "in the loop over a burst")]
-    pub(crate) fn vni(&self, vni: u32) -> Option<&VniImage> {
-        self.find_vni(vni & VNI, VNI).filter(|image| image.key != 0)
+    pub(crate) fn vni_keys(&self) -> impl Fn(u64) -> VniKey {
+        let slots = self.vnis.len();
+        move |word| {
+            let vni = word & u64::from(VNI);
+            VniKey((first_slot(vni, slots) as u64) << 32 | u64::from(UP) | vni)
+        }
     }
 
     /// Looks up a bridge by VNI, if it is administratively up.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "in the loop over a burst")]
-    pub(crate) fn vni_if_up(&self, vni: u32) -> Option<&VniImage> {
-        self.find_vni(vni & VNI | UP, VNI | UP)
+    pub(crate) fn vni_if_up(&self, key: VniKey) -> Option<&VniImage> {
+        self.find_vni((key.0 >> 32) as usize, (key.0 & 0xffff_ffff) as u32, VNI | UP)
     }
 
-    /// Returns the entry whose key, masked with `bits`, equals `wanted`.
+    /// Returns the first entry from slot `at` on whose key, masked with `bits`, equals `wanted`.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "in the loop over a burst")]
-    fn find_vni(&self, wanted: u32, bits: u32) -> Option<&VniImage> {
-        let slots = self.vnis.len();
-        let mut at = first_slot(u64::from(wanted & VNI), slots);
+    fn find_vni(&self, mut at: usize, wanted: u32, bits: u32) -> Option<&VniImage> {
         loop {
             let image = self.vnis.get(at)?;
             if image.key & bits == wanted {
@@ -354,28 +296,15 @@ impl UnderlayImage {
             if image.key == 0 {
                 return None;
             }
-            at = (at + 1) & (slots - 1);
+            at = (at + 1) & (self.vnis.len() - 1);
         }
-    }
-
-    /// Returns the column of a bridge's row that holds the bridge port for a frame from this peer with this mark.
-    #[inline(always)]
-    #[expect(clippy::inline_always, reason = "in the loop over a burst")]
-    pub(crate) fn column(&self, peer: u16, mark: Mark) -> u16 {
-        let segment = mark.segment().0;
-        if segment == 0 || segment > self.segments {
-            return peer;
-        }
-        #[expect(clippy::cast_possible_truncation, reason = "as `segments` was chosen")]
-        let before = (self.sources.len() * usize::from(segment)) as u16;
-        before + peer
     }
 
     /// Returns the bridge port in this column of a bridge's row; `None` if the peer is not in the bridge.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "in the loop over a burst")]
-    pub(crate) fn bridge_port(&self, vni: &VniImage, column: u16) -> Option<BridgePortId> {
-        let bridge_port = self.rows.get(vni.row as usize + usize::from(column))?;
+    pub(crate) fn bridge_port(&self, vni: &VniImage, column: u64) -> Option<BridgePortId> {
+        let bridge_port = self.rows.get(vni.row as usize + usize::try_from(column).ok()?)?;
         (bridge_port != BridgePortId(0)).then_some(bridge_port)
     }
 }
@@ -387,72 +316,12 @@ impl UnderlayImage {
 fn first_slot(key: u64, slots: usize) -> usize {
     // The upper bits of the product spread consecutive keys without collisions.
     let hash = (key ^ key >> 32).wrapping_mul(0x61c8_8647) & 0xffff_ffff;
-    ((hash * slots as u64) >> 32) as usize
+    (hash << slots.trailing_zeros() >> 32) as usize
 }
 
 /// Returns the table size for `count` keys: a power of two, at most half full.
 fn slot_count(count: usize) -> usize {
     (count * 2).next_power_of_two().max(2)
-}
-
-/// Peers by their address.
-#[derive(Clone, Debug)]
-struct Index<A> {
-    /// Address and number of the peer, or [`NO_PEER`].
-    slots: Box<[(A, u16)]>,
-}
-
-const NO_PEER: u16 = u16::MAX;
-
-impl<A: Address> Index<A> {
-    fn new(peers: Vec<(A, usize)>) -> Self {
-        // At most a quarter full: among interleaved peers, each collision is a mispredicted branch.
-        let mut table =
-            vec![(A::default(), NO_PEER); slot_count(2 * peers.len())].into_boxed_slice();
-        for (address, peer) in peers {
-            let mut at = first_slot(address.fold(), table.len());
-            while table[at].1 != NO_PEER {
-                at = (at + 1) & (table.len() - 1);
-            }
-            table[at] = (address, u16::try_from(peer).unwrap_or(NO_PEER));
-        }
-        Self { slots: table }
-    }
-
-    /// Returns the peer's number. The all-zero address may give [`NO_PEER`], which is no peer's number.
-    #[inline(always)]
-    #[expect(clippy::inline_always, reason = "in the loop over a burst")]
-    fn find(&self, address: A) -> Option<u16> {
-        let mut at = first_slot(address.fold(), self.slots.len());
-        loop {
-            match self.slots.get(at)? {
-                (key, peer) if *key == address => return Some(*peer),
-                (_, NO_PEER) => return None,
-                _ => at = (at + 1) & (self.slots.len() - 1),
-            }
-        }
-    }
-}
-
-trait Address: Copy + Default + PartialEq {
-    fn fold(self) -> u64;
-}
-
-impl Address for u32 {
-    #[inline]
-    fn fold(self) -> u64 {
-        u64::from(self)
-    }
-}
-
-impl Address for u128 {
-    #[inline]
-    fn fold(self) -> u64 {
-        #[expect(clippy::cast_possible_truncation, reason = "both halves")]
-        {
-            self as u64 ^ ((self >> 64) as u64).wrapping_mul(0xd6e8_feb8_6659_fd93)
-        }
-    }
 }
 
 fn link_image(
@@ -488,40 +357,4 @@ fn link_image(
     let raw_mac = if is_reserved(mac) { 1 } else { (mac.swap_bytes() & !0xffff) >> 1 };
     let vlan = link.vlan.map_or(0, VlanId::get);
     Ok(LinkImage { id, slot, mac, raw_mac, vlan, egress: add(out), kernel })
-}
-
-fn formats<'p>(peers: impl Iterator<Item = &'p PeerTable>) -> [[bool; 2]; 2] {
-    let mut formats = [[false; 2]; 2];
-    for peer in peers {
-        let is_gre = peer.encapsulation == Encapsulation::Gre;
-        formats[usize::from(peer.remote.is_ipv6())][usize::from(is_gre)] = true;
-    }
-    formats
-}
-
-fn source(peer: &PeerTable, image: &PeerImage) -> SourceImage {
-    let (vxlan_port, accepts_zero_checksum) = match peer.encapsulation {
-        Encapsulation::Vxlan { port, accept_zero, .. } => {
-            (port, accept_zero || peer.remote.is_ipv4())
-        }
-        Encapsulation::Gre => (0, true),
-    };
-    let is_flooded = !peer.is_host && peer.sends_to == SendsTo::All;
-    SourceImage {
-        state: Arc::clone(&image.state),
-        local: match peer.local {
-            IpAddr::V4(local) => [u32::from_le_bytes(local.octets()).into(), 0],
-            IpAddr::V6(local) => {
-                let [high, low] = [local.to_bits() >> 64, local.to_bits()];
-                #[expect(clippy::cast_possible_truncation, reason = "both halves")]
-                [high as u64, low as u64].map(u64::swap_bytes)
-            }
-        },
-        slot: image.slot,
-        vxlan_port,
-        accepts_zero_checksum,
-        has_bfd: peer.bfd.is_some(),
-        valid_mark_bits: if peer.is_host { u8::MAX } else { 0 },
-        fixed_mark: if is_flooded { Mark::NONE.flooded() } else { Mark::NONE },
-    }
 }

@@ -57,6 +57,16 @@ impl Lanes {
         self
     }
 
+    /// Like [`retain`](Self::retain), and faster if the set holds all `count` frames of the burst.
+    #[inline(always)]
+    pub(super) fn retain_among(self, count: usize, mut step: impl FnMut(usize) -> bool) -> Self {
+        self.retain_with(
+            &mut [(); BURST][..count.min(BURST)],
+            #[inline(always)]
+            |index, ()| step(index),
+        )
+    }
+
     /// Like [`retain`](Self::retain), and passes `step` the lane's item of `column`, which is as long as the burst.
     #[inline(always)]
     pub(super) fn retain_with<T>(
@@ -116,11 +126,6 @@ impl Lanes {
     #[inline(always)]
     pub(super) const fn insert(&mut self, index: usize) {
         self.0 |= 1 << index;
-    }
-
-    #[inline(always)]
-    pub(super) const fn remove(&mut self, index: usize) {
-        self.0 &= !(1 << index);
     }
 
     #[inline(always)]

@@ -91,7 +91,7 @@ impl Pairs {
 }
 
 /// Maximum number of words that stage 1 gathers per frame.
-const WORDS: usize = 10;
+const WORDS: usize = 14;
 
 /// Per-frame state of a burst as a struct of arrays, so that a stage reads only what it needs and simple loops over one
 /// field vectorise.

@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use bridge_model::compile::{UnderlayTable, VniTable};
 use bridge_model::types::Vni;
 
-use super::{DOT1Q_TUNNEL, TRANSPARENT, UP, UnderlayImage, VNI, VniImage, first_slot, slot_count};
+use super::{
+    Columns, DOT1Q_TUNNEL, TRANSPARENT, UP, UnderlayImage, VNI, VniImage, first_slot, slot_count,
+};
 use crate::image::rows::{self, Rows};
 use crate::image::{Image, ImageError};
 
@@ -43,7 +45,8 @@ impl Bridges {
         table: &UnderlayTable,
     ) -> Result<Option<Self>, ImageError> {
         let (before, peers) = (&previous.source.tables.underlay, table.peers.len());
-        let UnderlayImage { vnis, rows, segments: width, .. } = &previous.underlay;
+        let UnderlayImage { vnis, rows, columns: Columns { segments: width, .. }, .. } =
+            &previous.underlay;
         let changes = before.vnis.diff(&table.vnis);
         let present = || changes.iter().filter_map(|(vni, _, bridge)| Some((**vni, (*bridge)?)));
         if before.peers.len() != peers

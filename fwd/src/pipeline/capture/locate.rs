@@ -44,8 +44,8 @@ pub(in crate::pipeline) fn locate<'f>(
             if let Some(packet) = packet(frame, rx_meta.pop())
                 && let Some(inner) = inner_frame(underlay, &packet)
             {
-                let peer = underlay.peer(packet.source);
-                location.port = peer.map_or(location.port, |(_, peer)| peer.slot);
+                let peer = underlay.sources.get(packet.source);
+                location.port = peer.map_or(location.port, |peer| peer.sender.slot());
                 location.fid = underlay.vni(inner.vni).map(|vni| vni.fid);
                 location.inner = inner.frame;
             }

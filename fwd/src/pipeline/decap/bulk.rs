@@ -2,177 +2,130 @@
 //!
 //! Each step is a loop over the burst that keeps the frames which pass it. No frame changes before the last step, so
 //! the [slow path](super::slow_path) finds the others as they arrived, and decides why to drop them.
-#![expect(clippy::inline_always, reason = "compiled for each instruction set and each format")]
+#![expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
 
+use bridge_model::compile::TUNNEL_GROUP;
+use bridge_model::types::InterfaceId;
 use wire::ethernet::MIN_FRAME_LEN;
+use wire::tunnel::Mark;
 
-use super::outer::Outer;
+use super::outer::{INNER, Outer, SENDER, TUNNEL};
 use super::pad_and_clamp;
-use crate::checksum;
 use crate::frame::Frame;
-use crate::image::{ClassEntry, Image, LinkImage, NO_TPID, UnderlayImage};
+use crate::image::{
+    ClassEntry, Image, InterfaceImage, LinkImage, NO_TPID, Sender, UnderlayImage, VniKey,
+};
 use crate::mac::Kernel;
 use crate::pipeline::lanes::Lanes;
 use crate::pipeline::parse::{Head, RxMeta, Selector};
 use crate::pipeline::scratch::Scratch;
 
-/// The start of a frame that the driver or the header checks have already brought into the cache.
-const CACHED_LEN: usize = 128;
+// Further columns of `Scratch::words`, which are free once the packets are recognised.
+/// The [`VniKey`] of the frame's bridge.
+const BRIDGE: usize = SENDER + 1;
+/// The sender's column in the bridge's row.
+const COLUMN: usize = SENDER + 2;
 
-/// Decapsulates and classifies the `waiting` frames that are ordinary tunnel packets of `link`, and returns the others.
+/// Decapsulates and classifies the ordinary tunnel packets of a burst, and returns them.
 #[inline(always)]
 pub(super) fn decap_burst<K: Kernel, F: Frame>(
     kernel: K,
-    (image, link): (&Image, &LinkImage),
-    frames: &mut [F],
-    scratch: &mut Scratch,
-    waiting: Lanes,
-) -> Lanes {
-    let mut burst = Decap { kernel, image, frames, scratch, waiting };
-    burst.run(Outer::<false, false>::on(link));
-    burst.run(Outer::<true, false>::on(link));
-    burst.run(Outer::<false, true>::on(link));
-    burst.run(Outer::<true, true>::on(link));
-    burst.waiting
-}
-
-struct Decap<'b, K, F> {
-    kernel: K,
-    image: &'b Image,
-    frames: &'b mut [F],
-    scratch: &'b mut Scratch,
-    waiting: Lanes,
-}
-
-impl<K: Kernel, F: Frame> Decap<'_, K, F> {
-    /// Decapsulates the waiting frames of one format.
-    #[inline(always)]
-    fn run<const IS_V6: bool, const IS_GRE: bool>(&mut self, outer: Outer<IS_V6, IS_GRE>) {
-        let Self { kernel, image, waiting, .. } = *self;
-        if waiting == Lanes::NONE || !image.underlay.has_format(IS_V6, IS_GRE) {
-            return;
-        }
-        let (frames, scratch) = (&mut *self.frames, &mut *self.scratch);
-        let (mut lanes, unverified) = kernel.outlined(
-            #[inline(always)]
-            || classify_outer(outer, &image.underlay, frames, scratch, waiting),
-        );
-        if !IS_GRE && unverified != Lanes::NONE {
-            let verified = kernel.outlined(
-                #[inline(always)]
-                || verify_checksums(kernel, outer, frames, unverified),
-            );
-            lanes = lanes - (unverified - verified);
-        }
-        if lanes != Lanes::NONE {
-            lanes = kernel.outlined(
-                #[inline(always)]
-                || strip_headers(image, frames, scratch, lanes, outer.len()),
-            );
-        }
-        self.waiting = waiting - lanes;
-    }
-}
-
-/// Stores the class and the first inner words of each frame whose peer belongs to its bridge. Returns those frames, and
-/// the ones among them whose checksum the device has not verified.
-#[inline(always)]
-fn classify_outer<F: Frame, const IS_V6: bool, const IS_GRE: bool>(
-    outer: Outer<IS_V6, IS_GRE>,
-    underlay: &UnderlayImage,
-    frames: &mut [F],
-    scratch: &mut Scratch,
-    lanes: Lanes,
-) -> (Lanes, Lanes) {
-    let mut unverified = Lanes::NONE;
-    let lanes = lanes.retain_with(
-        frames,
-        #[inline(always)]
-        |index, frame| {
-            let bytes = frame.bytes();
-            if frame.is_contiguous()
-                && let Some(packet) = outer.parse(underlay, bytes)
-                && let Some(vni) = underlay.vni_if_up(packet.vni)
-                && let Some(bridge_port) =
-                    underlay.bridge_port(vni, underlay.column(packet.from.0, packet.mark))
-            {
-                let class = ClassEntry { mark: packet.mark, ..vni.class(bridge_port) };
-                scratch.classes.set(index, class.wide().0);
-                scratch.rx_metas[index] = RxMeta::with_port(bytes.len(), 0, 0, packet.from.1.slot);
-                [scratch.words[0][index], scratch.words[1][index]] = packet.inner;
-                if packet.has_checksum && !frame.is_checksum_verified() {
-                    unverified.insert(index);
-                }
-                return true;
-            }
-            false
-        },
-    );
-    (lanes, unverified)
-}
-
-/// Returns the frames whose UDP checksum is correct. The next frame's payload is fetched while one is summed.
-#[inline(always)]
-fn verify_checksums<K: Kernel, F: Frame, const IS_V6: bool, const IS_GRE: bool>(
-    kernel: K,
-    outer: Outer<IS_V6, IS_GRE>,
-    frames: &[F],
-    mut lanes: Lanes,
-) -> Lanes {
-    let (mut waiting, mut bytes, mut current) = (lanes, &[][..], None);
-    loop {
-        let next = waiting.pop();
-        let ahead = next.and_then(|index| frames.get(index)).map_or(&[][..], F::bytes);
-        if ahead.len() > CACHED_LEN {
-            checksum::prefetch(&ahead[CACHED_LEN..]);
-        }
-        if let Some(index) = current
-            && !outer.is_checksum_correct(kernel, bytes)
-        {
-            std::hint::cold_path();
-            lanes.remove(index);
-        }
-        if next.is_none() {
-            return lanes;
-        }
-        (current, bytes) = (next, ahead);
-    }
-}
-
-/// Removes `len` bytes of outer headers from the frames with an ordinary, untagged inner frame, and returns those.
-#[inline(always)]
-fn strip_headers<F: Frame>(
     image: &Image,
+    (id, interface): (InterfaceId, &InterfaceImage),
     frames: &mut [F],
     scratch: &mut Scratch,
-    lanes: Lanes,
-    len: usize,
 ) -> Lanes {
-    let count = frames.len();
-    let ordinary = Lanes::select(
-        count,
+    let (underlay, count) = (&image.underlay, frames.len());
+    let (sources, mut rest) = (&underlay.sources, Lanes::all(count));
+    for link in underlay.links_on(id).filter(|link| is_classified_to(interface, link)) {
+        rest =
+            rest - Outer::<false, false>(link).recognise(kernel, sources, (frames, scratch), rest);
+        rest =
+            rest - Outer::<true, false>(link).recognise(kernel, sources, (frames, scratch), rest);
+        rest =
+            rest - Outer::<false, true>(link).recognise(kernel, sources, (frames, scratch), rest);
+        rest = rest - Outer::<true, true>(link).recognise(kernel, sources, (frames, scratch), rest);
+    }
+    let lanes = Lanes::all(count) - rest;
+    if lanes == Lanes::NONE {
+        return lanes;
+    }
+    let untagged = kernel.outlined(
         #[inline(always)]
-        |index| {
-            let inner = Head::read([scratch.words[0][index], scratch.words[1][index]], 0, NO_TPID);
-            scratch.source_macs[index] = inner.src;
-            scratch.destination_macs[index] = inner.dst;
-            inner.selector == Selector::UNTAGGED
-        },
+        || parse_inner(underlay, scratch, count),
     );
-    let lanes = lanes & ordinary;
-    let long_enough = lanes.retain_with(
-        frames,
-        #[inline(always)]
-        |_, frame| {
-            frame.trim_front(len);
-            frame.pkt_len() >= MIN_FRAME_LEN
-        },
-    );
-    let unfinished = if image.underlay.has_mss_clamp { lanes } else { lanes - long_enough };
-    for index in unfinished.indices() {
+    let (lanes, short) = strip_headers(underlay, frames, scratch, lanes & untagged);
+    // A separate loop, because a call in `strip_headers` would cause register spills.
+    for index in if underlay.has_mss_clamp { lanes } else { short }.indices() {
         if let Some(frame) = frames.get_mut(index) {
             pad_and_clamp(frame, image.fid(scratch.class(index).entry().word.fid()).clamp_mtu);
         }
     }
     lanes
+}
+
+/// Whether the interface classifies the link's VLAN (TPID 0x8100) to the link.
+#[inline]
+fn is_classified_to(interface: &InterfaceImage, link: &LinkImage) -> bool {
+    let class = match link.vlan {
+        0 => &interface.untagged,
+        vlan if interface.tpid == 0x8100 => &interface.classes[usize::from(vlan & 0xfff)],
+        _ => return false,
+    };
+    class.word.as_underlay() == Some(link.id)
+}
+
+/// Stores all that follows from the headers and the sender. Returns the lanes with an ordinary, untagged inner frame.
+#[inline(always)]
+fn parse_inner(underlay: &UnderlayImage, scratch: &mut Scratch, count: usize) -> Lanes {
+    let (columns, vnis) = (underlay.columns, underlay.vni_keys());
+    Lanes::select(
+        count,
+        #[inline(always)]
+        |index| {
+            let column = |column: usize| scratch.words[column][index];
+            let inner = Head::read([column(INNER), column(INNER + 1)], 0, NO_TPID);
+            let (sender, tunnel) = (Sender(column(SENDER)), column(TUNNEL));
+            let mark = sender.mark(Mark((tunnel >> 56) as u8));
+            scratch.source_macs[index] = inner.src;
+            scratch.destination_macs[index] = inner.dst;
+            scratch.rx_metas[index] =
+                RxMeta::from_tag(scratch.lens[index], None).for_port(sender.slot());
+            let class = ClassEntry { group: TUNNEL_GROUP, mark, ..ClassEntry::NONE };
+            scratch.classes.0[1][index] = class.wide().0[1];
+            scratch.words[BRIDGE][index] = vnis(tunnel.swap_bytes() >> 8).0;
+            scratch.words[COLUMN][index] = columns.of(sender.peer(), mark);
+            inner.selector == Selector::UNTAGGED
+        },
+    )
+}
+
+/// Decapsulates the frames whose sender belongs to their bridge, and completes their classes. Returns those frames,
+/// and the ones among them that need padding.
+#[inline(never)]
+fn strip_headers<F: Frame>(
+    underlay: &UnderlayImage,
+    frames: &mut [F],
+    scratch: &mut Scratch,
+    lanes: Lanes,
+) -> (Lanes, Lanes) {
+    let mut short = Lanes::NONE;
+    let lanes = lanes.retain_with(
+        frames,
+        #[inline(always)]
+        |index, frame| {
+            let column = |column: usize| scratch.words[column][index];
+            let Some(vni) = underlay.vni_if_up(VniKey(column(BRIDGE))) else { return false };
+            let Some(bridge_port) = underlay.bridge_port(vni, column(COLUMN)) else { return false };
+            let len = (column(SENDER) >> 56) as usize;
+            scratch.classes.0[0][index] = vni.class(bridge_port).wide().0[0];
+            frame.trim_front(len);
+            if frame.pkt_len() < MIN_FRAME_LEN {
+                std::hint::cold_path();
+                short.insert(index);
+            }
+            true
+        },
+    );
+    (lanes, short)
 }

@@ -18,7 +18,7 @@ use super::parse::{Admission, RxMeta, admit, admit_slow, classify_one, count_rec
 use super::scratch::{Action, Punted, Scratch};
 use crate::events::ProtocolEvent;
 use crate::frame::{Frame, Io};
-use crate::image::{ClassEntry, Image, InterfaceImage, LinkImage};
+use crate::image::{ClassEntry, Image, InterfaceImage};
 use crate::mac::Kernel;
 
 pub(super) use reassembly::Reassembly;
@@ -36,12 +36,8 @@ pub(super) fn classify<K: Kernel, F: Frame>(
     egress: &mut Egress<F>,
     ingress: &Ingress,
 ) -> Option<ClassEntry> {
-    let mut waiting = Lanes::all(frames.len());
-    for link in image.underlay.links_on(ingress.interface) {
-        if is_classified_to(interface, link) {
-            waiting = bulk::decap_burst(kernel, (image, link), frames, scratch, waiting);
-        }
-    }
+    let done = bulk::decap_burst(kernel, image, (ingress.interface, interface), frames, scratch);
+    let mut waiting = Lanes::all(frames.len()) - done;
     while let Some(index) = waiting.pop()
         && let Some(frame) = frames.get_mut(index)
     {
@@ -49,17 +45,6 @@ pub(super) fn classify<K: Kernel, F: Frame>(
     }
     count_received(interface, &scratch.rx_metas, frames.len(), &mut egress.counters);
     scratch.common_class(frames.len())
-}
-
-/// Whether the interface classifies the link's VLAN (TPID 0x8100) to the link.
-#[inline]
-fn is_classified_to(interface: &InterfaceImage, link: &LinkImage) -> bool {
-    let class = match link.vlan {
-        0 => &interface.untagged,
-        vlan if interface.tpid == 0x8100 => &interface.classes[usize::from(vlan & 0xfff)],
-        _ => return false,
-    };
-    class.word.as_underlay() == Some(link.id)
 }
 
 /// Classifies a frame that the tunnel fast path skipped, usually one from a trunk on the same interface.
@@ -178,9 +163,7 @@ fn decap_one<F: Frame>(
             scratch.put(index, parsed);
         }
         Err(reason) => {
-            let port =
-                image.underlay.sources.get(usize::from(tunnel_info.peer)).map(|peer| peer.slot);
-            let rx_meta = RxMeta::with_port(len, 0, 0, port.unwrap_or_default());
+            let rx_meta = RxMeta::with_port(len, 0, 0, tunnel_info.slot);
             scratch.put_action(index, rx_meta, Action::drop(reason));
         }
     }

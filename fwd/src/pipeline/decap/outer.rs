@@ -1,183 +1,293 @@
-//! Checks the outer headers of an ordinary tunnel packet: unfragmented IP without options, trailing bytes or an ECN
-//! mark to propagate, carrying VXLAN, or GRE with only a key. Whatever passes here also passes [`super::slow_path`].
+//! Recognises ordinary tunnel packets: unfragmented IP without options, trailing bytes or an ECN mark to propagate,
+//! carrying VXLAN, or GRE with only a key. Whatever passes here also passes [`super::slow_path`].
 //!
-//! Bytes are compared up to eight at a time, as little-endian words.
+//! As in [`crate::pipeline::parse`], the headers of all frames are gathered into columns of little-endian words, and
+//! checked without branches.
 #![expect(clippy::inline_always, reason = "compiled for each instruction set and each format")]
 
-use wire::ethernet::{ADDRESSES_LEN, TAG_LEN};
+use wire::ethernet::{HEADER_LEN, TAG_LEN};
 use wire::ip::{IPV4_HEADER_LEN, IPV6_HEADER_LEN, PROTOCOL_GRE, PROTOCOL_UDP, UDP_HEADER_LEN};
-use wire::tunnel::{GRE_HEADER_LEN, Mark, VXLAN_FLAG_VNI, VXLAN_HEADER_LEN};
+use wire::tunnel::{GRE_HEADER_LEN, VXLAN_FLAG_VNI, VXLAN_HEADER_LEN};
 
 use crate::checksum;
-use crate::image::{LinkImage, SourceImage, UnderlayImage};
+use crate::frame::Frame;
+use crate::image::{LinkImage, SourceImage, Sources};
 use crate::mac::Kernel;
+use crate::pipeline::lanes::Lanes;
 use crate::pipeline::parse::{HEAD, load_le64};
+use crate::pipeline::scratch::Scratch;
 
-const ETHER_TYPE_LEN: usize = 2;
+// The columns of `Scratch::words`. The first four keep the results for a recognised packet.
+/// The first two words of the inner frame.
+pub(super) const INNER: usize = 0;
+/// The VXLAN header, or the GRE header with its key rearranged like VXLAN's last four bytes: VNI, then mark.
+pub(super) const TUNNEL: usize = 2;
+/// The [`Sender`](crate::image::Sender), with the length of the outer headers in the top byte.
+pub(super) const SENDER: usize = 3;
+/// The first two words of the frame.
+const ETHERNET: usize = 4;
+/// Two words from four bytes before the IP header, so that they include the `EtherType`.
+const IP: usize = 6;
+const UDP: usize = 8;
+/// Where to search for the sender.
+const SLOT: usize = 9;
+/// One word for IPv4, four for IPv6.
+const ADDRESSES: usize = 10;
+
+/// The start of a frame that the driver or the header checks have already brought into the cache.
+const CACHED_LEN: usize = 128;
 
 /// The outer headers of one tunnel format on one underlay link.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Outer<const IS_V6: bool, const IS_GRE: bool> {
-    raw_mac: u64,
-    /// TPID and VID in wire order; 0 on an untagged link.
-    tag: u64,
-}
+pub(super) struct Outer<'l, const IS_V6: bool, const IS_GRE: bool>(pub(super) &'l LinkImage);
 
-/// A tunnel packet from a peer that is up. Its UDP checksum is not verified yet.
-pub(super) struct Packet<'u> {
-    pub(super) from: (u16, &'u SourceImage),
-    pub(super) vni: u32,
-    pub(super) mark: Mark,
-    pub(super) has_checksum: bool,
-    /// The first two words of the inner frame.
-    pub(super) inner: [u64; 2],
-}
-
-impl<const IS_V6: bool, const IS_GRE: bool> Outer<IS_V6, IS_GRE> {
+impl<const IS_V6: bool, const IS_GRE: bool> Outer<'_, IS_V6, IS_GRE> {
     const IP_LEN: usize = if IS_V6 { IPV6_HEADER_LEN } else { IPV4_HEADER_LEN };
-    const TUNNEL_LEN: usize =
-        if IS_GRE { GRE_HEADER_LEN } else { UDP_HEADER_LEN + VXLAN_HEADER_LEN };
-    const PROTOCOL: u8 = if IS_GRE { PROTOCOL_GRE } else { PROTOCOL_UDP };
+    const ADDRESS_WORDS: usize = if IS_V6 { 4 } else { 1 };
+    const ADDRESSES_AT: usize = Self::IP_LEN - 8 * Self::ADDRESS_WORDS;
+    /// Bytes from the IP header to the inner frame.
+    const OVERHEAD: usize =
+        Self::IP_LEN + if IS_GRE { GRE_HEADER_LEN } else { UDP_HEADER_LEN + VXLAN_HEADER_LEN };
+    const PROTOCOL: u64 = if IS_GRE { PROTOCOL_GRE } else { PROTOCOL_UDP } as u64;
 
+    /// Returns the `waiting` frames that are valid packets of this format from a peer that is up, and fills in their
+    /// result columns and lengths. Those of other lanes than `waiting` stay as they are.
     #[inline(always)]
-    pub(super) fn on(link: &LinkImage) -> Self {
-        let tag = if link.vlan == 0 { 0 } else { 0x81 | u64::from(link.vlan.swap_bytes()) << 16 };
-        Self { raw_mac: link.raw_mac, tag }
+    pub(super) fn recognise<K: Kernel, F: Frame>(
+        self,
+        kernel: K,
+        sources: &Sources,
+        (frames, scratch): (&mut [F], &mut Scratch),
+        waiting: Lanes,
+    ) -> Lanes {
+        if waiting == Lanes::NONE || !sources.has_format(IS_V6, IS_GRE) {
+            return Lanes::NONE;
+        }
+        let (count, start) = (frames.len(), self.ip_start());
+        let lanes = if start == HEADER_LEN {
+            Self::gather::<F, HEADER_LEN>(frames, scratch, waiting)
+        } else {
+            Self::gather::<F, { HEADER_LEN + TAG_LEN }>(frames, scratch, waiting)
+        };
+        let lanes = lanes
+            & kernel.outlined(
+                #[inline(always)]
+                || self.check_headers(sources, scratch, count),
+            );
+        let lanes = Self::find_senders(sources, scratch, (count, lanes), start + Self::OVERHEAD);
+        if IS_GRE {
+            return lanes;
+        }
+        let summed = lanes & Lanes::select(count, |index| scratch.words[UDP][index] >> 48 != 0);
+        if summed == Lanes::NONE {
+            return lanes;
+        }
+        let correct = kernel.outlined(
+            #[inline(always)]
+            || Self::verify_checksums(kernel, frames, summed, start),
+        );
+        lanes - (summed - correct)
     }
 
     #[inline(always)]
     const fn ip_start(self) -> usize {
-        ADDRESSES_LEN + if self.tag == 0 { 0 } else { TAG_LEN } + ETHER_TYPE_LEN
+        if self.0.vlan == 0 { HEADER_LEN } else { HEADER_LEN + TAG_LEN }
     }
 
-    /// The offset of the inner frame.
-    #[inline(always)]
-    pub(super) const fn len(self) -> usize {
-        self.ip_start() + Self::IP_LEN + Self::TUNNEL_LEN
+    /// Copies the headers of the frames that are long enough into columns, and returns those frames.
+    #[inline(never)]
+    fn gather<F: Frame, const IP_START: usize>(
+        frames: &mut [F],
+        scratch: &mut Scratch,
+        lanes: Lanes,
+    ) -> Lanes {
+        let inner = IP_START + Self::OVERHEAD;
+        lanes.retain_with(
+            frames,
+            #[inline(always)]
+            |index, frame| {
+                let bytes = frame.bytes();
+                if bytes.len() < inner + HEAD || !frame.is_contiguous() {
+                    return false;
+                }
+                scratch.lens[index] = bytes.len() as u64;
+                let mut copy = |column: usize, at: usize, words: usize| {
+                    for word in 0..words {
+                        scratch.words[column + word][index] = load_le64(bytes, at + 8 * word);
+                    }
+                };
+                copy(ETHERNET, 0, 2);
+                copy(IP, IP_START - 4, 2);
+                copy(ADDRESSES, IP_START + Self::ADDRESSES_AT, Self::ADDRESS_WORDS);
+                copy(UDP, IP_START + Self::IP_LEN, usize::from(!IS_GRE));
+                copy(INNER, inner, 2);
+                let word = load_le64(bytes, inner - 8);
+                let rearranged = word & LOW_HALF | word >> 40 << 32 | word >> 32 << 56;
+                scratch.words[TUNNEL][index] = if IS_GRE { rearranged } else { word };
+                true
+            },
+        )
     }
 
-    /// Parses a frame. Returns `None` if it has another format or needs the slow path.
+    /// Returns the lanes whose headers are in order, as far as that does not depend on the peer.
     #[inline(always)]
-    pub(super) fn parse<'u>(self, underlay: &'u UnderlayImage, frame: &[u8]) -> Option<Packet<'u>> {
-        let headers = frame.get(..self.len() + HEAD)?;
-        self.check_ethernet(headers)?;
-        let typed = &headers[self.ip_start() - ETHER_TYPE_LEN..];
-        let len = frame.len() - self.ip_start();
-        let from = if IS_V6 {
-            Self::parse_ipv6(underlay, typed, len)?
-        } else {
-            Self::parse_ipv4(underlay, typed, len)?
+    fn check_headers(self, sources: &Sources, scratch: &mut Scratch, count: usize) -> Lanes {
+        let (start, raw_mac) = (self.ip_start() as u64, self.0.raw_mac);
+        // The link's tag with any priority.
+        let (tag_bits, tag) = match self.0.vlan {
+            0 => (0, 0),
+            vlan => {
+                (word([0, 0, 0, 0, 0xff, 0xff, 0x0f, 0xff]), 0x81 << 32 | be16(vlan.into()) << 48)
+            }
         };
-        let (tunnel, inner) = typed[ETHER_TYPE_LEN + Self::IP_LEN..].split_at(Self::TUNNEL_LEN);
-        let (vni, mark, has_checksum) = if IS_GRE {
-            parse_gre(from.1, tunnel)?
-        } else {
-            Self::parse_vxlan(from.1, tunnel, len - Self::IP_LEN)?
+        Lanes::select(
+            count,
+            #[inline(always)]
+            |index| {
+                let column = |column: usize| scratch.words[column][index];
+                let (first, second) = (column(ETHERNET), column(ETHERNET + 1));
+                let has_no_source = (first >> 48 | second << 32 >> 16).wrapping_sub(1) >> 63;
+                // The shift leaves the destination MAC and the source's group bit.
+                let ethernet = (first << 15 ^ raw_mac) | has_no_source | (second & tag_bits ^ tag);
+                let (len, addresses) =
+                    (scratch.lens[index].wrapping_sub(start), Self::addresses(scratch, index));
+                let payload = len.wrapping_sub(Self::IP_LEN as u64);
+                let header = [column(IP), column(IP + 1)];
+                let ip = if IS_V6 {
+                    Self::ipv6_mismatch(header, payload)
+                } else {
+                    Self::ipv4_mismatch(header, addresses[0], len)
+                };
+                let tunnel = Self::tunnel_mismatch(column(UDP), column(TUNNEL), payload);
+                scratch.words[SLOT][index] = sources.first_slot(IS_V6, addresses) as u64;
+                ethernet | ip | tunnel | len >> 16 == 0
+            },
+        )
+    }
+
+    #[inline(always)]
+    fn addresses(scratch: &Scratch, index: usize) -> [u64; 4] {
+        let word = |at: usize| {
+            if at < Self::ADDRESS_WORDS { scratch.words[ADDRESSES + at][index] } else { 0 }
         };
-        let (mark, inner) = (from.1.mark(mark), [load_le64(inner, 0), load_le64(inner, 8)]);
-        from.1.state.is_up().then_some(Packet { from, vni, mark, has_checksum, inner })
+        [word(0), word(1), word(2), word(3)]
     }
 
-    /// Whether the UDP checksum of a frame that has passed [`parse`](Self::parse) is correct.
+    /// Returns 0 for an ordinary IPv4 header of a packet of `len` bytes. Vector code combines such words faster than
+    /// comparisons.
     #[inline(always)]
-    pub(super) fn is_checksum_correct<K: Kernel>(self, kernel: K, frame: &[u8]) -> bool {
-        // The addresses of the pseudo header directly precede the datagram, so one sum covers both.
-        let addresses = if IS_V6 { 32 } else { 8 };
-        let Some(bytes) = frame.get(self.ip_start() + Self::IP_LEN - addresses..) else {
-            return false;
-        };
-        // Shifting a one's complement sum by a byte swaps its byte order.
-        let pseudo = (bytes.len() as u64 + u64::from(PROTOCOL_UDP) - addresses as u64) << 8;
-        checksum::is_correct(checksum::sum(kernel, bytes) + pseudo)
-    }
-
-    /// Requires the link's MAC as destination, a unicast source, and the link's tag with any priority.
-    #[inline(always)]
-    fn check_ethernet(self, frame: &[u8]) -> Option<()> {
-        const TAG: u64 = word([0xff, 0xff, 0x0f, 0xff, 0, 0, 0, 0]);
-        // The shift leaves the destination and the source's group bit.
-        require(load_le64(frame, 0) << 15 == self.raw_mac)?;
-        require(load_le64(frame, 4) >> 16 != 0)?;
-        require(self.tag == 0 || load_le64(frame, ADDRESSES_LEN) & TAG == self.tag)
-    }
-
-    /// Returns the sender of a valid IPv4 packet of `len` bytes to the address that it should use. `typed` begins with
-    /// the `EtherType`.
-    #[inline(always)]
-    fn parse_ipv4<'u>(
-        underlay: &'u UnderlayImage,
-        typed: &[u8],
-        len: usize,
-    ) -> Option<(u16, &'u SourceImage)> {
-        let header = &typed[ETHER_TYPE_LEN..];
-        // The low ECN bit is set in CE and ECT(1).
-        require(le32(typed, 0) & 0x01ff_ffff == u32::from_le_bytes([0x08, 0x00, 0x45, 0]))?;
-        require(be16(header, 2) == len)?;
+    const fn ipv4_mismatch([first, second]: [u64; 2], addresses: u64, len: u64) -> u64 {
+        // The `EtherType`, version, header length, low ECN bit (set in CE and ECT(1)) and total length.
+        const FIRST: u64 = word([0, 0, 0xff, 0xff, 0xff, 1, 0xff, 0xff]);
         // The flag "more fragments", the fragment offset and the protocol.
-        require(le32(header, 6) & 0xff00_ff3f == u32::from(Self::PROTOCOL) << 24)?;
-        let words = [0, 4, 8, 12, 16].map(|at| le32(header, at));
-        require(checksum::is_correct(words.iter().copied().map(u64::from).sum()))?;
-        let from = underlay.peer_v4(words[3].swap_bytes().into())?;
-        (from.1.local[0] == words[4].into()).then_some(from)
+        const SECOND: u64 = word([0, 0, 0x3f, 0xff, 0, 0xff, 0, 0]);
+        let sum = (first >> 32)
+            + (second & LOW_HALF)
+            + (second >> 32)
+            + (addresses & LOW_HALF)
+            + (addresses >> 32);
+        // The sum has 35 bits. After two folds it is too small to be any multiple of 0xffff but 0xffff itself.
+        let sum = (sum & 0xffff) + (sum >> 16);
+        let sum = (sum & 0xffff) + (sum >> 16);
+        (first & FIRST ^ (word([0, 0, 0x08, 0x00, 0x45, 0, 0, 0]) | be16(len) << 48))
+            | (second & SECOND ^ Self::PROTOCOL << 40)
+            | (sum ^ 0xffff)
     }
 
-    /// Like [`parse_ipv4`](Self::parse_ipv4), for IPv6.
+    /// Returns 0 for an ordinary IPv6 header with `payload` bytes behind it.
     #[inline(always)]
-    fn parse_ipv6<'u>(
-        underlay: &'u UnderlayImage,
-        typed: &[u8],
+    const fn ipv6_mismatch([first, second]: [u64; 2], payload: u64) -> u64 {
+        // The `EtherType`, version and low ECN bit.
+        const FIRST: u64 = word([0, 0, 0xff, 0xff, 0xf0, 0x10, 0, 0]);
+        (first & FIRST ^ word([0, 0, 0x86, 0xdd, 0x60, 0, 0, 0]))
+            | (second & 0xff_ffff ^ (be16(payload) | Self::PROTOCOL << 16))
+    }
+
+    /// Returns 0 for ordinary UDP and VXLAN headers, or such a GRE header, at the start of `payload` bytes.
+    #[inline(always)]
+    const fn tunnel_mismatch(udp: u64, tunnel: u64, payload: u64) -> u64 {
+        if IS_GRE {
+            return tunnel & LOW_HALF ^ word([0x20, 0, 0x65, 0x58, 0, 0, 0, 0]);
+        }
+        // Port 0 would match the GRE peers.
+        let has_no_port = (udp & 0xffff_0000).wrapping_sub(1) >> 63;
+        (udp >> 32 & 0xffff ^ be16(payload)) | has_no_port | (!tunnel & VXLAN_FLAG_VNI as u64)
+    }
+
+    /// Returns the lanes whose packets are what their sender should send. `len` is the length of the outer headers.
+    #[inline(never)]
+    fn find_senders(
+        sources: &Sources,
+        scratch: &mut Scratch,
+        (count, lanes): (usize, Lanes),
         len: usize,
-    ) -> Option<(u16, &'u SourceImage)> {
-        let header = &typed[ETHER_TYPE_LEN..];
-        // The `EtherType`, the version and the low ECN bit.
-        require(le32(typed, 0) & 0x10f0_ffff == u32::from_le_bytes([0x86, 0xdd, 0x60, 0]))?;
-        require(be16(header, 4) + IPV6_HEADER_LEN == len && header[6] == Self::PROTOCOL)?;
-        let from = underlay.peer_v6((*header[8..].first_chunk::<16>()?).into())?;
-        (from.1.local == [load_le64(header, 24), load_le64(header, 32)]).then_some(from)
+    ) -> Lanes {
+        lanes.retain_among(
+            count,
+            #[inline(always)]
+            |index| {
+                let (udp, addresses) = (scratch.words[UDP][index], Self::addresses(scratch, index));
+                let port = if IS_GRE { 0 } else { ((udp >> 16 & 0xffff) as u16).swap_bytes() };
+                let is_sender = |source: &SourceImage| {
+                    (0..Self::ADDRESS_WORDS).all(|at| source.addresses[at] == addresses[at])
+                        && source.vxlan_port == port
+                        && source.is_v6 == IS_V6
+                };
+                let slot = usize::try_from(scratch.words[SLOT][index]).unwrap_or(usize::MAX);
+                let Some(source) = sources.find(slot, is_sender) else { return false };
+                scratch.words[SENDER][index] = source.sender.0 | (len as u64) << 56;
+                let is_allowed = if IS_GRE {
+                    // Only a host may set a mark beside the VNI.
+                    scratch.words[TUNNEL][index] >> 56 == 0 || source.sender.is_host()
+                } else {
+                    !IS_V6 || udp >> 48 != 0 || source.accepts_zero_checksum
+                };
+                is_allowed && source.state.is_up()
+            },
+        )
     }
 
-    /// Returns the VNI and mark of a UDP datagram of `len` bytes, and whether it has a checksum.
+    /// Returns the frames whose UDP checksum is correct. The next frame's payload is fetched while one is summed.
     #[inline(always)]
-    fn parse_vxlan(source: &SourceImage, udp: &[u8], len: usize) -> Option<(u32, Mark, bool)> {
-        // A GRE peer has port 0.
-        let port = be16(udp, 2);
-        require(port == source.vxlan_port.into() && port != 0)?;
-        require(be16(udp, 4) == len && udp[8] & VXLAN_FLAG_VNI != 0)?;
-        let has_checksum = be16(udp, 6) != 0;
-        require(!IS_V6 || has_checksum || source.accepts_zero_checksum)?;
-        Some((le32(udp, 12).swap_bytes() >> 8, Mark(udp[15]), has_checksum))
+    fn verify_checksums<K: Kernel, F: Frame>(
+        kernel: K,
+        frames: &[F],
+        lanes: Lanes,
+        ip_start: usize,
+    ) -> Lanes {
+        lanes.retain_among(
+            frames.len(),
+            #[inline(always)]
+            |index| {
+                let Some(frame) = frames.get(index) else { return false };
+                if frame.is_checksum_verified() {
+                    return true;
+                }
+                if let Some(next) = frames.get(index + 1).filter(|next| next.pkt_len() > CACHED_LEN)
+                {
+                    checksum::prefetch(next.bytes().get(CACHED_LEN..).unwrap_or_default());
+                }
+                // The addresses of the pseudo header directly precede the datagram, so one sum covers both.
+                let Some(bytes) = frame.bytes().get(ip_start + Self::ADDRESSES_AT..) else {
+                    return false;
+                };
+                let datagram = (bytes.len() as u64).wrapping_sub(8 * Self::ADDRESS_WORDS as u64);
+                // Shifting a one's complement sum by a byte swaps its byte order.
+                let pseudo = datagram.wrapping_add(Self::PROTOCOL) << 8;
+                checksum::is_correct(checksum::sum(kernel, bytes).wrapping_add(pseudo))
+            },
+        )
     }
 }
 
-/// Like [`Outer::parse_vxlan`], for a GRE header with only a key and an Ethernet payload.
-#[inline(always)]
-fn parse_gre(source: &SourceImage, gre: &[u8]) -> Option<(u32, Mark, bool)> {
-    require(le32(gre, 0) == u32::from_le_bytes([0x20, 0, 0x65, 0x58]) && source.vxlan_port == 0)?;
-    // Only a host may set a mark beside the VNI.
-    require(gre[4] == 0 || source.is_host())?;
-    Some((le32(gre, 4).swap_bytes() & 0xff_ffff, Mark(gre[4]), false))
-}
-
-#[inline(always)]
-const fn require(condition: bool) -> Option<()> {
-    if condition {
-        Some(())
-    } else {
-        std::hint::cold_path();
-        None
-    }
-}
+const LOW_HALF: u64 = 0xffff_ffff;
 
 const fn word(bytes: [u8; 8]) -> u64 {
     u64::from_le_bytes(bytes)
 }
 
+/// Encodes the low 16 bits as a big-endian field in a little-endian word.
 #[inline(always)]
-fn le32(bytes: &[u8], at: usize) -> u32 {
-    wire::bytes::array(bytes, at).map_or(0, u32::from_le_bytes)
-}
-
-#[inline(always)]
-fn be16(bytes: &[u8], at: usize) -> usize {
-    wire::bytes::array(bytes, at).map_or(0, u16::from_be_bytes).into()
+const fn be16(value: u64) -> u64 {
+    value.swap_bytes() >> 48
 }

@@ -164,7 +164,8 @@ pub(crate) fn tunnel_fragment<'f>(
     let ether_type = u16::from_be_bytes(array(frame, ADDRESSES_LEN + pop)?);
     let fragment = Fragment::parse(ether_type, frame.get(HEADER_LEN + pop..)?)?;
     let Fragment { packet, part, .. } = fragment;
-    let (peer, source) = image.underlay.peer(packet.source)?;
+    let source = image.underlay.sources.get(packet.source)?;
+    let peer = source.sender.peer();
     let is_tunnel = if source.vxlan_port == 0 {
         packet.protocol == PROTOCOL_GRE
     } else {

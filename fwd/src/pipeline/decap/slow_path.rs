@@ -22,7 +22,10 @@ use wire::neighbor::{ETHER_TYPE_ARP, NEIGHBOR_ADVERTISEMENT, NEIGHBOR_SOLICITATI
 use wire::reserved;
 use wire::tunnel::{Inner, Mark, TunnelError, VXLAN_HEADER_LEN, gre, vxlan};
 
-use crate::image::{ClassEntry, ClassWord, Image, LinkImage, SourceImage, UnderlayImage, VniImage};
+use crate::counters::PortSlot;
+use crate::image::{
+    ClassEntry, ClassWord, Image, LinkImage, Sender, SourceImage, UnderlayImage, VniImage,
+};
 use crate::pipeline::parse::{Parsed, RxMeta, inner_reserved_reason};
 
 /// The disposition of a frame received on an underlay link.
@@ -46,6 +49,8 @@ pub(crate) enum Received {
 pub(crate) struct Tunnelled {
     /// The number of the sending peer.
     pub(crate) peer: u16,
+    /// The counter slot of that peer.
+    pub(crate) slot: PortSlot,
     /// The destination bridge.
     pub(crate) vni: VniImage,
     /// The class of an untagged inner frame.
@@ -140,7 +145,7 @@ fn classify_packet(
                         .and_then(|inner| check_anycast(image, &packet, inner))
                 }
                 PORT_SINGLE_HOP | PORT_MULTIHOP
-                    if underlay.peer(packet.source).is_some_and(|(_, peer)| peer.has_bfd) =>
+                    if underlay.sources.get(packet.source).is_some_and(|peer| peer.has_bfd) =>
                 {
                     Ok(Received::Consumed(PuntReason::Bfd))
                 }
@@ -207,7 +212,7 @@ fn link_protocol(packet: &Packet<'_>) -> Option<PuntReason> {
 /// host has joined.
 fn is_vtep_to_group(underlay: &UnderlayImage, link: &LinkImage, from: IpAddr, to: IpAddr) -> bool {
     underlay.groups.is_joined(link.id, to)
-        && underlay.peer(from).is_some_and(|(_, peer)| !peer.is_host())
+        && underlay.sources.get(from).is_some_and(|peer| !peer.sender.is_host())
 }
 
 /// G4 and G5: classifies a packet to a group MAC. An error gives the reason why it is not for this host.
@@ -226,9 +231,10 @@ fn receive_multicast(
     let group = underlay.groups.by_vni(vni).filter(|(_, group)| *group == packet.destination);
     let Some((joined_on, _)) = group else {
         let sender = lookup_peer(underlay, packet.source, datagram.destination).ok();
-        let sender = sender.filter(|(_, source)| !source.is_host()).zip(underlay.vni(vni));
-        let is_missed =
-            sender.is_some_and(|((peer, _), vni)| underlay.bridge_port(vni, peer).is_some());
+        let sender = sender.map(|source| source.sender).filter(|sender| !sender.is_host());
+        let is_missed = sender
+            .zip(underlay.vni(vni))
+            .is_some_and(|(sender, vni)| underlay.bridge_port(vni, sender.peer().into()).is_some());
         return Err(if is_missed { DropReason::GroupUnknown } else { DropReason::NotForUs });
     };
     if joined_on != link.id || underlay.groups.is_host(packet.source) {
@@ -256,7 +262,7 @@ fn validate_vxlan(
     start: usize,
 ) -> Result<Tunnelled, DropReason> {
     let inner = vxlan(datagram.payload).map_err(|_| DropReason::TunnelBadHeader)?;
-    let (peer, source) = lookup_peer(underlay, packet.source, datagram.destination)?;
+    let source = lookup_peer(underlay, packet.source, datagram.destination)?;
     let is_correct = if datagram.checksum == 0 {
         source.accepts_zero_checksum
     } else {
@@ -267,7 +273,7 @@ fn validate_vxlan(
     }
     let start = start + UDP_HEADER_LEN + VXLAN_HEADER_LEN;
     let end = start + inner.frame.len();
-    resolve_bridge(underlay, (peer, source), &inner, packet.ecn, (start, end))
+    resolve_bridge(underlay, source.sender, &inner, packet.ecn, (start, end))
 }
 
 /// Validates a GRE packet (rule U10). The IP payload begins at offset `start`.
@@ -280,11 +286,11 @@ fn validate_gre(
     if inner == Err(TunnelError::Header) {
         return Err(DropReason::TunnelBadHeader);
     }
-    let from = lookup_peer(underlay, packet.source, 0)?;
+    let from = lookup_peer(underlay, packet.source, 0)?.sender;
     let inner = inner.map_err(|_| DropReason::TunnelBadChecksum)?;
     let end = start + packet.payload.len();
     // Only a host may set a mark beside the VNI.
-    if inner.mark != Mark::NONE && !from.1.is_host() {
+    if inner.mark != Mark::NONE && !from.is_host() {
         return Err(DropReason::VniUnknown);
     }
     resolve_bridge(underlay, from, &inner, packet.ecn, (end - inner.frame.len(), end))
@@ -295,20 +301,20 @@ fn lookup_peer(
     underlay: &UnderlayImage,
     address: IpAddr,
     port: u16,
-) -> Result<(u16, &SourceImage), DropReason> {
-    let (peer, source) = underlay.peer(address).ok_or(DropReason::VtepUnknown)?;
+) -> Result<&SourceImage, DropReason> {
+    let source = underlay.sources.get(address).ok_or(DropReason::VtepUnknown)?;
     if source.vxlan_port != port {
         return Err(DropReason::TunnelUnexpected);
     }
     if !source.state.is_up() {
         return Err(DropReason::PeerDown);
     }
-    Ok((peer, source))
+    Ok(source)
 }
 
 fn resolve_bridge(
     underlay: &UnderlayImage,
-    from: (u16, &SourceImage),
+    from: Sender,
     inner: &Inner<'_>,
     ecn: u8,
     (start, end): (usize, usize),
@@ -317,11 +323,11 @@ fn resolve_bridge(
     if !vni.is_up() {
         return Err(DropReason::AdminDown);
     }
-    let (peer, mark) = (from.0, from.1.mark(inner.mark));
-    let bridge_port = underlay.bridge_port(vni, underlay.column(peer, mark));
+    let (peer, mark) = (from.peer(), from.mark(inner.mark));
+    let bridge_port = underlay.bridge_port(vni, underlay.columns.of(peer, mark));
     let bridge_port = bridge_port.ok_or(DropReason::VtepUnknown)?;
     let class = ClassEntry { mark, ..vni.class(bridge_port) };
-    Ok(Tunnelled { peer, vni: *vni, class, start, end, ecn })
+    Ok(Tunnelled { peer, slot: from.slot(), vni: *vni, class, start, end, ecn })
 }
 
 /// Rule U11: admits the inner frame. It is counted for the peer, with the outer frame's length `len`.
@@ -356,16 +362,10 @@ pub(crate) fn admit_inner(
     if tunnel_info.ecn == ECN_CONGESTED && !may_be_congested(inner) {
         return Err(DropReason::TunnelCongested);
     }
-    let port = image.underlay.sources.get(usize::from(tunnel_info.peer)).map(|peer| peer.slot);
     Ok(Parsed {
         dst: header.destination.to_u64(),
         src: header.source.to_u64(),
         class,
-        rx_meta: RxMeta::with_port(
-            len,
-            tci,
-            u8::try_from(pop).unwrap_or(0),
-            port.unwrap_or_default(),
-        ),
+        rx_meta: RxMeta::with_port(len, tci, u8::try_from(pop).unwrap_or(0), tunnel_info.slot),
     })
 }

@@ -36,31 +36,6 @@ pub(super) fn load_le64(bytes: &[u8], at: usize) -> u64 {
     bytes.get(at..).and_then(<[u8]>::first_chunk).map_or(0, |bytes| u64::from_le_bytes(*bytes))
 }
 
-/// Copies the words at `offsets` of each frame into `words`, and its length into `lens`. A chained frame, or one
-/// shorter than `min_len`, gets zero words. Every fast path rejects those, since a zero source MAC is invalid.
-#[inline(always)]
-pub(super) fn gather<F: Frame, const N: usize>(
-    frames: &[F],
-    (offsets, min_len): ([usize; N], usize),
-    words: &mut [[u64; BURST]],
-    lens: &mut [u64; BURST],
-) {
-    for (index, frame) in (0..BURST).zip(frames) {
-        let bytes = frame.bytes();
-        lens[index] = bytes.len() as u64;
-        if bytes.len() >= min_len && frame.is_contiguous() {
-            for (row, at) in words.iter_mut().zip(offsets) {
-                row[index] = load_le64(bytes, at);
-            }
-        } else {
-            std::hint::cold_path();
-            for row in words.iter_mut().take(N) {
-                row[index] = 0;
-            }
-        }
-    }
-}
-
 /// Selects the class of a frame: its VID, `UNTAGGED` or `SLOW_PATH`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Selector(u64);
@@ -145,9 +120,21 @@ pub(super) fn classify<F: Frame>(
     class
 }
 
+/// Copies the first two words and the length of each frame into columns. A chained or short frame gets zero words, and
+/// so takes the slow path for its invalid source MAC.
 #[inline(never)]
 fn gather_heads<F: Frame>(frames: &[F], scratch: &mut Scratch) {
-    gather(frames, ([0, 8], HEAD), &mut scratch.words, &mut scratch.lens);
+    for (index, frame) in (0..BURST).zip(frames) {
+        let bytes = frame.bytes();
+        scratch.lens[index] = bytes.len() as u64;
+        [scratch.words[0][index], scratch.words[1][index]] =
+            if bytes.len() >= HEAD && frame.is_contiguous() {
+                [load_le64(bytes, 0), load_le64(bytes, 8)]
+            } else {
+                std::hint::cold_path();
+                [0, 0]
+            };
+    }
 }
 
 #[inline(never)]
