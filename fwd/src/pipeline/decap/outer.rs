@@ -10,7 +10,7 @@ use wire::ip::{IPV4_HEADER_LEN, IPV6_HEADER_LEN, PROTOCOL_GRE, PROTOCOL_UDP, UDP
 use wire::tunnel::{GRE_HEADER_LEN, VXLAN_FLAG_VNI, VXLAN_HEADER_LEN};
 
 use crate::checksum;
-use crate::frame::Frame;
+use crate::frame::{BURST, Frame};
 use crate::image::{LinkImage, SourceImage, Sources};
 use crate::mac::Kernel;
 use crate::pipeline::lanes::Lanes;
@@ -84,7 +84,7 @@ impl<const IS_V6: bool, const IS_GRE: bool> Outer<'_, IS_V6, IS_GRE> {
         }
         let correct = kernel.outlined(
             #[inline(always)]
-            || Self::verify_checksums(kernel, frames, summed, start),
+            || Self::verify_checksums(kernel, (frames, &scratch.lens), summed, start),
         );
         lanes - (summed - correct)
     }
@@ -251,7 +251,7 @@ impl<const IS_V6: bool, const IS_GRE: bool> Outer<'_, IS_V6, IS_GRE> {
     #[inline(always)]
     fn verify_checksums<K: Kernel, F: Frame>(
         kernel: K,
-        frames: &[F],
+        (frames, lens): (&[F], &[u64; BURST]),
         lanes: Lanes,
         ip_start: usize,
     ) -> Lanes {
@@ -263,7 +263,8 @@ impl<const IS_V6: bool, const IS_GRE: bool> Outer<'_, IS_V6, IS_GRE> {
                 if frame.is_checksum_verified() {
                     return true;
                 }
-                if let Some(next) = frames.get(index + 1).filter(|next| next.pkt_len() > CACHED_LEN)
+                if lens[(index + 1) % BURST] > CACHED_LEN as u64
+                    && let Some(next) = frames.get(index + 1)
                 {
                     checksum::prefetch(next.bytes().get(CACHED_LEN..).unwrap_or_default());
                 }

@@ -41,6 +41,7 @@ pub(super) const MACS: usize = 4;
 pub(super) struct World {
     pub(super) pair: Pair,
     underlay_vid: Option<u16>,
+    has_udp_checksums: bool,
 }
 
 impl World {
@@ -83,7 +84,7 @@ tunnels: [{{name: far, zone: z, remote: 192.0.2.3, bridges: [b10, b11]}}]
         distribution.set(&[InterfaceId(0)]);
         lags.lag(&name("bond")).distribute(&distribution);
         lags.member(&name("bond"), InterfaceId(0)).set_collecting(true);
-        Self { pair, underlay_vid }
+        Self { pair, underlay_vid, has_udp_checksums: false }
     }
 
     /// Sends a frame from every MAC, so that all are learned.
@@ -113,7 +114,8 @@ tunnels: [{{name: far, zone: z, remote: 192.0.2.3, bridges: [b10, b11]}}]
         let tag = |tci| VlanTag { tpid: Tpid::CTag, tci };
         let udp = |ends: [&str; 2], port, payload: &[u8]| {
             let ends = (ends[0].parse().unwrap(), ends[1].parse().unwrap());
-            let datagram = Datagram::build(ends, (50_000, port), payload, false).unwrap();
+            let datagram =
+                Datagram::build(ends, (50_000, port), payload, self.has_udp_checksums).unwrap();
             Header::new(ends.0, ends.1, PROTOCOL_UDP, HOP_LIMIT).packet(&datagram).unwrap()
         };
         // The frame for number 0 needs padding once its tag is popped.
@@ -201,6 +203,14 @@ fn flip_each_bit(mut world: World, locations: &[Location], isa: Isa) {
 fn one_flipped_bit_in_a_uniform_burst_matches_the_oracle() {
     for isa in Isa::available() {
         flip_each_bit(World::new(None, &[], isa), &LOCATIONS, isa);
+    }
+}
+
+#[test]
+fn one_flipped_bit_matches_the_oracle_with_udp_checksums() {
+    for isa in Isa::available() {
+        let world = World { has_udp_checksums: true, ..World::new(None, &[], isa) };
+        flip_each_bit(world, &LOCATIONS, isa);
     }
 }
 
