@@ -25,7 +25,7 @@ const SLOT: InterfaceId = InterfaceId(0);
 fn pipeline(ticks_per_second: u64) -> Worker<MbufFrame> {
     let (layout, seed) = (CounterLayout { ports: 64, trunks: 4 }, Seed::from_bytes([7; 64]));
     let options = LearnerOptions { log2_buckets: 17, max_log2_buckets: 17, seed, layout };
-    let (mut learner, mut slots) = (Learner::new(&options).unwrap(), CounterSlots::new(layout));
+    let (learner, mut slots) = (Learner::new(&options).unwrap(), CounterSlots::new(layout));
     let topology = site::parse("site", "hosts: [{name: gw}]").unwrap();
     let view = HostView::new("gw".parse().unwrap(), Vec::new());
     let compiled = compile(&topology, &view, &mut Numbering::default()).unwrap();
