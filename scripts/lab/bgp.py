@@ -1,7 +1,6 @@
 """BGP speakers that are not ours: FRR with a configuration file, and GoBGP."""
 
 import json
-import os
 import pathlib
 import shutil
 import subprocess
@@ -11,19 +10,7 @@ from .fabric import Leg
 from .netns import PATIENCE, Lab, LabError, run, run_ahead, wait_listening
 
 ASN = 65000
-# A folder into which another release of FRR and its libraries are unpacked; unset for the installed one.
-_OTHER_FRR = os.environ.get("SLUICE_LAB_FRR")
-_FRR_ROOT = pathlib.Path(_OTHER_FRR or "/")
-
-
-def _program(path: str) -> list[str]:
-    """The command that runs one of FRR's programs. Another release needs its own libraries, and so its own loader."""
-    if not _OTHER_FRR:
-        return [str(_FRR_ROOT / path)]
-    loader = next(_FRR_ROOT.glob("usr/lib/*/ld-linux-*"), None)
-    if loader is None:
-        raise LabError(f"SLUICE_LAB_FRR: {_FRR_ROOT} has no dynamic loader; unpack libc6 there too")
-    return [str(loader), "--library-path", f"{loader.parent}:{loader.parent}/frr", str(_FRR_ROOT / path)]
+_DAEMONS = pathlib.Path("/usr/lib/frr")
 
 
 class Router:
@@ -32,7 +19,7 @@ class Router:
     def __init__(self, lab: Lab, namespace: str, name: str, daemons: tuple[str, ...] = ("zebra", "bfdd", "bgpd")) -> None:
         self._lab, self.namespace = lab, namespace
         # In FRR 10, zebra and staticd get their configuration from mgmtd.
-        self._has_mgmtd = (_FRR_ROOT / "usr/lib/frr/mgmtd").exists()
+        self._has_mgmtd = (_DAEMONS / "mgmtd").exists()
         self._names = ("mgmtd", *daemons) if self._has_mgmtd else daemons
         # FRR's user may not enter the run's folder.
         self.folder = pathlib.Path(f"{lab.folder}-frr-{name}")
@@ -50,15 +37,16 @@ class Router:
         """Starts the daemons that do not run, and loads the configuration. A line that FRR refuses is an error."""
         for name in self._names:
             if name not in self.daemons:
-                self._spawn(name)
+                self.spawn(name)
         self._vtysh("-f", str(self.folder / "frr.conf"))
 
-    def _spawn(self, name: str) -> None:
+    def spawn(self, name: str) -> None:
+        """Starts one daemon without a configuration."""
         vty, log = self.folder / f"{name}.vty", self.folder / f"{name}.log"
         vty.unlink(missing_ok=True)
         # zebra's buffer is that of Debian's /etc/frr/daemons.
         own = ["-s", "90000000"] if name == "zebra" else []
-        command = [*_program(f"usr/lib/frr/{name}"), *own]
+        command = [str(_DAEMONS / name), *own]
         if self._has_mgmtd:
             # mgmtd's sockets and the state files have fixed paths. `ip netns exec` keeps these mounts to the one process.
             mounts = "".join(f'mount -o bind,X-mount.mkdir "$0" {path}; ' for path in ("/run/frr", "/var/lib/frr"))
@@ -90,7 +78,7 @@ class Router:
 
     def _vtysh(self, *arguments: str) -> str:
         options = ("--vty_socket", self.folder, "--config_dir", self.folder)
-        return str(run(*_program("usr/bin/vtysh"), *options, *arguments, timeout=300).stdout)
+        return str(run("vtysh", *options, *arguments, timeout=300).stdout)
 
 
 class GoBgp:

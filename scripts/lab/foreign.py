@@ -6,14 +6,13 @@ system's own services.
 
 import contextlib
 import os
-import shutil
 import socket
 import threading
 
+from .bgp import Router
 from .fabric import device_mac
 from .netns import PATIENCE, LabError, run, run_ahead, wait_listening, wait_until
 
-_FRR = "/usr/lib/frr"
 FLOOD = "00:00:00:00:00:00"
 
 
@@ -156,41 +155,18 @@ class Frr:
 
     def __init__(self, lab, namespace, name="frr"):
         self.namespace = namespace
-        # It runs as a user of its own, who may not enter the run's folder.
-        self.folder = f"{lab.folder}-{name}"
-        os.makedirs(self.folder, mode=0o700)
-        shutil.chown(self.folder, "frr", "frr")
-        lab.on_close(lambda: shutil.rmtree(self.folder, ignore_errors=True))
-        self._lab = lab
-        self._daemons = {}
-        common = ("--vty_socket", self.folder, "-z",
-                  f"{self.folder}/zserv.api", "-P", "0", "--log",
-                  f"file:{self.folder}/log")
-        self._commands = {
-            "zebra": (f"{_FRR}/zebra", *common, "-i", f"{self.folder}/zebra.pid"),
-            "bfdd": (f"{_FRR}/bfdd", *common, "-i", f"{self.folder}/bfdd.pid", "--bfdctl",
-                     f"{self.folder}/bfdd.sock"),
-        }
-        for daemon in self._commands:
+        self._router = Router(lab, namespace, name)
+        self.folder = self._router.folder
+        for daemon in ("zebra", "bfdd"):
             self.start(daemon)
 
     def start(self, daemon):
         """Starts `zebra` or `bfdd`, as at the beginning or after `kill`."""
-        socket_path = f"{self.folder}/{daemon}.vty"
-        if os.path.exists(socket_path):
-            os.unlink(socket_path)
-        with open(f"{self.folder}/{daemon}.out", "ab") as log:
-            self._daemons[daemon] = self._lab.spawn(self.namespace, *self._commands[daemon],
-                                                    stdout=log, stderr=log)
-        run_ahead(self._daemons[daemon].pid)
-        if not wait_listening(socket_path):
-            with open(f"{self.folder}/{daemon}.out", encoding="utf-8", errors="replace") as log:
-                raise LabError(f"{daemon} did not start: {log.read()[-2000:]}")
+        self._router.spawn(daemon)
 
     def kill(self, daemon="bfdd"):
         """kill -9: it says no goodbye."""
-        self._daemons[daemon].kill()
-        self._daemons[daemon].wait(PATIENCE)
+        self._router.kill(daemon)
 
     def tell(self, *commands, daemon="bfdd"):
         """Types commands at a daemon's terminal; its answers as one text."""

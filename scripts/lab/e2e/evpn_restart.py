@@ -1,4 +1,4 @@
-"""Unnumbered EVPN returns by itself after restarts of the daemon. SLUICE_LAB_FRR selects the release of FRR."""
+"""Unnumbered EVPN returns by itself after restarts of the daemon."""
 
 import json
 
