@@ -8,8 +8,8 @@ from pathlib import Path
 
 from ..netns import Lab, run
 from ..report import Report
+from ..system_root import SystemRoot
 from .host import INTERFACES, Host, Installation
-from .scratch_root import ScratchRoot
 
 _PACKAGES = ("sluice", "sluice-cli", "sluice-witness")
 _SERVICES = ("sluiced", "sluice-witness")
@@ -38,7 +38,8 @@ def test(report: Report, lab: Lab, first: Packages, second: Packages) -> None:
     report.check("lintian finds no error", linted.returncode == 0)
     report.block(linted.stdout + linted.stderr)
 
-    root = ScratchRoot(Path(lab.path("root")))
+    root = SystemRoot(Path(lab.path("root")))
+    root.create()
     _install(report, root, first)
     _units(report, root)
     _manuals(report, root)
@@ -48,7 +49,7 @@ def test(report: Report, lab: Lab, first: Packages, second: Packages) -> None:
     _upgrade_and_removal(report, root, host, second)
 
 
-def _install(report: Report, root: ScratchRoot, packages: Packages) -> None:
+def _install(report: Report, root: SystemRoot, packages: Packages) -> None:
     root.install(*packages.files("sluice-cli", "sluice-witness"))
     dpdk = [name for name in root.versions() if name.startswith("librte")]
     report.check("the CLI and the witness bring no DPDK", not dpdk, dpdk)
@@ -60,11 +61,11 @@ def _install(report: Report, root: ScratchRoot, packages: Packages) -> None:
     report.check("the folders for the node file and for VMs are there", made == ["root:root 755", "root:sluice-vm 1775"], made)
 
 
-def _enabled(root: ScratchRoot) -> list[str]:
+def _enabled(root: SystemRoot) -> list[str]:
     return root.run("systemctl", "is-enabled", *_SERVICES, check=False).stdout.split()
 
 
-def _units(report: Report, root: ScratchRoot) -> None:
+def _units(report: Report, root: SystemRoot) -> None:
     for service in _SERVICES:
         unit = f"/lib/systemd/system/{service}.service"
         verified = root.run("systemd-analyze", "verify", "--man=no", unit, check=False)
@@ -74,7 +75,7 @@ def _units(report: Report, root: ScratchRoot) -> None:
         report.block(rated.stdout.strip().rpartition("\n")[2])
 
 
-def _manuals(report: Report, root: ScratchRoot) -> None:
+def _manuals(report: Report, root: SystemRoot) -> None:
     for program, section, option in (("sluice", 1, "endpoints"), ("sluiced", 8, "config"), ("sluice-witness", 8, "listen")):
         page = root.run("zcat", f"/usr/share/man/man{section}/{program}.{section}.gz").stdout
         script = f"source /usr/share/bash-completion/completions/{program}; COMP_WORDS=({program} --{option[:4]}) COMP_CWORD=1"
@@ -84,7 +85,7 @@ def _manuals(report: Report, root: ScratchRoot) -> None:
         report.check(f"the manual page and bash know {program} --{option}", is_known, completed)
 
 
-def _notices(report: Report, root: ScratchRoot) -> None:
+def _notices(report: Report, root: SystemRoot) -> None:
     for package in _PACKAGES:
         crates = root.run("zcat", f"/usr/share/doc/{package}/licences-crates.txt.gz").stdout
         rust = root.run("zcat", f"/usr/share/doc/{package}/licences-rust.html.gz").stdout
@@ -92,7 +93,7 @@ def _notices(report: Report, root: ScratchRoot) -> None:
         report.check(f"{package} has the notices of its crates and of the standard library", is_credited)
 
 
-def _as_service(root: ScratchRoot, service: str) -> list[str]:
+def _as_service(root: SystemRoot, service: str) -> list[str]:
     """Makes the folders that systemd would, and returns what runs a program with the rights that the unit gives."""
     settings = [line.partition("=") for line in (_UNITS / f"{service}.service").read_text().splitlines()]
 
@@ -107,7 +108,7 @@ def _as_service(root: ScratchRoot, service: str) -> list[str]:
     return [*root.enter, "setpriv", f"--reuid={user}", f"--regid={user}", "--init-groups", "--no-new-privs", *options]
 
 
-def _first_use(report: Report, root: ScratchRoot, host: Host) -> None:
+def _first_use(report: Report, root: SystemRoot, host: Host) -> None:
     # This host lacks the example's NIC, which is a finding (12). A mistake in the file would be 5.
     checked = root.run("sluice", "check", "--host", "--config", f"{_EXAMPLES}/sluice.toml", check=False)
     report.check("the example of a node file is valid", checked.returncode in (0, 12), checked.stdout + checked.stderr)
@@ -124,14 +125,14 @@ def _first_use(report: Report, root: ScratchRoot, host: Host) -> None:
     report.check("the witness answers", "w1" in said, said)
 
 
-def _state(root: ScratchRoot) -> dict[Path, tuple[int, int, bytes]]:
+def _state(root: SystemRoot) -> dict[Path, tuple[int, int, bytes]]:
     """Owner, mode and content of every file that the operator or the programs have made."""
     folders = map(root.path, ("/etc/sluice", "/var/lib/sluice", "/var/lib/sluice-witness"))
     files = [file for folder in folders for file in folder.rglob("*") if file.is_file()]
     return {file: (file.stat().st_uid, file.stat().st_mode, file.read_bytes()) for file in files}
 
 
-def _upgrade_and_removal(report: Report, root: ScratchRoot, host: Host, newer: Packages) -> None:
+def _upgrade_and_removal(report: Report, root: SystemRoot, host: Host, newer: Packages) -> None:
     options = root.path("/etc/default/sluice-witness")
     options.write_text(edited := 'OPTIONS="--name w1 --listen 127.0.0.1:7400"\n')
     root.run("systemctl", "enable", "sluiced")
