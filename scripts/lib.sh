@@ -1,7 +1,7 @@
 # Shared by the scripts of this folder; sourced, never run.
 # shellcheck shell=bash
 #
-# What the scripts promise: a bare Debian 12 with the Rust toolchain is enough; what is missing is
+# What the scripts promise: a bare Debian 12 or 13 with the Rust toolchain is enough; what is missing is
 # installed once; a second run downloads nothing.
 
 set -euo pipefail
@@ -60,11 +60,15 @@ need_packages() {
         die "missing packages. As root, run: apt-get install --no-install-recommends ${missing[*]}"
     fi
     note "installing, which may take some minutes: ${missing[*]}"
+    apt_install "${missing[@]}"
+}
+
+apt_install() {
     export DEBIAN_FRONTEND=noninteractive
     apt-get update -qq >&2
     # Some hundred lines, which matter only when it fails.
     local said
-    said=$(without_services apt-get install -y -qq --no-install-recommends "${missing[@]}" 2>&1) ||
+    said=$(without_services apt-get install -y -qq --no-install-recommends "$@" 2>&1) ||
         die "apt-get install has failed:"$'\n'"$(tail -n 30 <<<"$said")"
 }
 
@@ -101,8 +105,14 @@ need_nextest() {
 
 # Installs what the lab's parts declare: those of a long run such as "soak fabric", or those of ./scripts/test.
 need_lab_parts() {
+    local listed
+    listed=$("$PYTHON" -m lab.e2e.catalog packages "$@")
+    need_declared "$listed"
+}
+
+need_declared() {
     local declared
-    read -ra declared < <("$PYTHON" -m lab.e2e.catalog packages "$@")
+    read -ra declared <<<"$1"
     need_packages "${declared[@]}"
     # Before the lab, which may have no network.
     [[ " ${declared[*]} " != *" python3-venv "* ]] || "$PYTHON" -m lab.pypi

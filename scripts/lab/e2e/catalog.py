@@ -1,6 +1,7 @@
 """Finds the parts of the end-to-end tests: each module of this package that defines `run(report)`.
 
 usage: python3 -m lab.e2e.catalog parts|packages [COMMAND]   of a long run such as "soak fabric", or of ./scripts/test
+       python3 -m lab.e2e.catalog packages-of PART...        of these parts
        python3 -m lab.e2e.catalog left-out                   the parts that ./scripts/test does not run
 """
 
@@ -43,12 +44,22 @@ def left_out(parts: dict[str, Part]) -> list[str]:
     return [f"./scripts/{command}: {', '.join(names)}" for command, names in sorted(by_command.items())]
 
 
+def _packages(parts: dict[str, Part]) -> list[str]:
+    return sorted({package for part in parts.values() for package in part.packages})
+
+
 def main(arguments: list[str]) -> int:
     match arguments:
         case ["parts", *command]:
             print(*select(discover(), *command))
         case ["packages", *command]:
-            print(*sorted({package for part in select(discover(), *command).values() for package in part.packages}))
+            print(*_packages(select(discover(), *command)))
+        case ["packages-of", *names] if names:
+            found = discover(names)
+            if unknown := [name for name in names if name not in found]:
+                print(f"no such part: {', '.join(unknown)}; there are {', '.join(sorted(discover()))}", file=sys.stderr)
+                return 2
+            print(*_packages(found))
         case ["left-out"]:
             print(*left_out(discover()), sep="\n")
         case _:
