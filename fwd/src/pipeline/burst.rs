@@ -42,8 +42,7 @@ impl<I: Io> Burst for BurstJob<'_, I> {
         let image: &Image = image;
         let lease = egress.deadline.check_ingress(id, now);
         let interface = image.ingress(id, lease);
-        let ports = [interface.untagged_port, interface.tagged_port];
-        let ingress = Ingress { interface: id, ports, now };
+        let ingress = Ingress::new(id, interface, now);
 
         let class = classify(kernel, (image, interface), frames, scratch, egress, &ingress);
         if !scratch.punted.is_empty() {

@@ -22,7 +22,7 @@ use super::rewrite::{fits, rewrite};
 use crate::counters::{CounterWriter, PortSlot, TxMeta, WITHOUT_LEASE};
 use crate::events::DropSample;
 use crate::frame::{BURST, Frame, FrameBurst, Io};
-use crate::image::{BridgePortImage, ClassEntry, Image};
+use crate::image::{BridgePortImage, ClassEntry, Image, InterfaceImage};
 use crate::mac::Isa;
 use crate::storm::{StormBuckets, StormDirection, StormKind};
 
@@ -70,6 +70,11 @@ pub(super) struct Ingress {
 }
 
 impl Ingress {
+    #[inline]
+    pub(super) const fn new(interface: InterfaceId, tables: &InterfaceImage, now: u64) -> Self {
+        Self { interface, ports: [tables.untagged_port, tables.tagged_port], now }
+    }
+
     /// Returns the origin of one frame of the burst. Built only for frames that need it.
     #[inline]
     pub(super) fn origin(&self, rx_meta: RxMeta) -> Origin {
@@ -152,8 +157,7 @@ impl<F: Frame> Egress<F> {
         protocol: ProtocolSender,
         samples: Producer<DropSample>,
         deadline: ForwardingDeadline,
-        isa: Isa,
-        ticks_per_second: u64,
+        (isa, ticks_per_second): (Isa, u64),
     ) -> Self {
         let tx_buffer =
             |_| TxBuffer { priority: Queue::new(), data: Queue::new(), is_listed: false };

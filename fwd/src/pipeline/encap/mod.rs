@@ -93,8 +93,12 @@ impl<F: Frame> Egress<F> {
     /// packet, which must appear as on the wire.
     #[inline]
     pub(super) fn offloads(&self, io: &impl Io, port: PortSlot, interface: InterfaceId) -> bool {
-        io.has_checksum_offload(interface)
-            && !(self.taps.is_active() && self.taps.is_watching(port, interface))
+        let is_offered = io.has_checksum_offload(interface);
+        if is_offered && self.taps.is_active() {
+            std::hint::cold_path();
+            return !self.taps.is_watching(port, interface);
+        }
+        is_offered
     }
 
     /// Sends a frame to a peer.

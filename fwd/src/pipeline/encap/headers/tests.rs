@@ -126,12 +126,12 @@ fn inner(frame: &[u8], pop: usize) -> Vec<u8> {
 /// Builds the expected packet with the builders of `wire`.
 fn reference(inner: &[u8], peer: &PeerTable, link: &UnderlayLinkTable, key: u32) -> Vec<u8> {
     let (hash, vni) = (inner::flow_hash(inner), Vni::new(key & 0xff_ffff).unwrap());
-    let mark = tunnel::Mark(key.to_be_bytes()[0]);
+    let mark = Mark(key.to_be_bytes()[0]);
     let ends = (peer.local, peer.remote);
     let (protocol, payload) = match peer.encapsulation {
         Encapsulation::Vxlan { port, checksum, .. } => {
             let payload = [&tunnel::vxlan_header(vni, mark), inner].concat();
-            let ports = (inner::source_port(hash), port);
+            let ports = (source_port(hash), port);
             (PROTOCOL_UDP, Datagram::build(ends, ports, &payload, checksum).unwrap())
         }
         Encapsulation::Gre => (PROTOCOL_GRE, [&tunnel::gre_header(vni, mark), inner].concat()),
@@ -185,7 +185,7 @@ fn vxlan_over_ipv4_matches_a_known_packet() {
     let bench = Bench::new(peer(V4, vxlan(false), TunnelDscp::Fixed(0)), Some(40));
     let frame = frame_with(&[0x08, 0x06], 60);
     let sent = bench.send(&frame, 0, 5001).unwrap();
-    let port = inner::source_port(inner::flow_hash(&frame)).to_be_bytes();
+    let port = source_port(inner::flow_hash(&frame)).to_be_bytes();
     let mut head = vec![2, 0, 0, 0, 1, 0, 2, 0, 0, 0, 0, 0xfe, 0x81, 0, 0, 40, 8, 0];
     head.extend([0x45, 0, 0, 96, 0, 0, 0x40, 0, 64, 17]);
     // The IPv4 header words 4500 0060 0000 4000 4011 c000 0201 c633 64c8 sum to 0x2b26d, which folds to 0xb26f and
