@@ -56,7 +56,7 @@ fn sum(bytes: &[u8]) -> u64 {
     // The last vector holds 1 to 32 bytes that the others leave.
     let whole = (bytes.len() - 1) & !(VECTOR - 1);
     // SAFETY: each offset below is that of 32 bytes within the slice, and the load needs no alignment.
-    let load = |at: usize| unsafe { _mm256_loadu_si256(bytes.as_ptr().add(at).cast()) };
+    let load = |at: usize| unsafe { _mm256_loadu_si256(bytes.as_ptr().wrapping_add(at).cast()) };
     let tail = _mm256_shuffle_epi8(load(bytes.len() - VECTOR), TAILS[(bytes.len() - 1) % VECTOR]);
     let (mut sums, mut at) = (_mm256_add_epi32(add_pairs(tail), add_pairs(load(0))), VECTOR);
     while at < whole {
