@@ -100,7 +100,9 @@ class Scene:
         return "FABRIC_NO_PEERS" in self.gateway.said("status")
 
     def configure_frr(self) -> None:
-        self.frr.configure(self.gateway.cli("fabric", "frr", "--asn", "65001", "--external", "--neighbor", "tap0").stdout)
+        # The leaf runs no BFD on this session.
+        options = ("--asn", "65001", "--external", "--neighbor", "tap0", "--no-bfd")
+        self.frr.configure(self.gateway.cli("fabric", "frr", *options).stdout)
 
     def start(self) -> None:
         self.shell(f"ip link add theirs type vxlan id {VNI} dstport 4789")

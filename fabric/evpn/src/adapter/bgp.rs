@@ -117,7 +117,8 @@ fn routes_received(site: &Site, probe: Probe) -> Result<u64, String> {
     });
     if neighbors.is_empty() {
         return Err(
-            "FRR has no EVPN session with the fabric; see `vtysh -c 'show bgp l2vpn evpn summary'`"
+            "FRR has no EVPN session with the fabric; see `vtysh -c 'show bgp l2vpn evpn summary'`, \
+             and `show bfd peers`: FRR 10.3 opens no session while its BFD is down"
                 .into(),
         );
     }
