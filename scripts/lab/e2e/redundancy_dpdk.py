@@ -22,7 +22,9 @@ class Bond:
     def __init__(self, lab, namespace, members, station):
         self._log = lab.path("testpmd.log")
         devices = [f"--vdev=net_af_packet{number},iface={name}" for number, name in enumerate((*members, station))]
-        bonded = ",".join(f"slave=net_af_packet{number}" for number in range(len(members)))
+        # DPDK 23.11 has renamed this key.
+        key = "slave" if execute("pkg-config", "--modversion", "libdpdk").stdout.startswith("22.") else "member"
+        bonded = ",".join(f"{key}=net_af_packet{number}" for number in range(len(members)))
         cpus = ",".join(str(cpu) for cpu in sorted(os.sched_getaffinity(0)))
         with open(self._log, "wb") as log:
             self._process = lab.spawn(
