@@ -44,13 +44,18 @@ def run(report: Report) -> None:
             "bridges": [{"name": "web"}],
             "vlanLinks": [{"gatewayBridge": "gw", "vid": 100, "bridge": "web"}]}))
 
+        def state() -> str:
+            return json.dumps(gateway.json("fabric", check=False))
+
+        def macs() -> object:
+            return gateway.json("fabric", check=False).get("remoteMacCount")
+
         def says(claim: str, text: str) -> None:
-            report.check(claim, wait_until(lambda: text in json.dumps(gateway.json("fabric", check=False)), PATIENCE, 0.1),
-                         gateway.said("fabric"))
+            report.check(claim, wait_until(lambda: text in state(), PATIENCE, 0.1), state())
 
         def learns(claim: str, count: int) -> None:
-            report.check(claim, wait_until(lambda: _has_mac(tools, count), PATIENCE, 0.1) and wait_until(
-                lambda: gateway.json("fabric", check=False).get("remoteMacCount") == count, PATIENCE, 0.1), gateway.said("fabric"))
+            is_written = wait_until(lambda: _has_mac(tools, count), PATIENCE, 0.1)
+            report.check(claim, is_written and wait_until(lambda: macs() == count, PATIENCE, 0.1), state())
 
         says("a server of another CA is refused", "invalid peer certificate")
         trusted.unlink()
@@ -62,12 +67,13 @@ def run(report: Report) -> None:
             used[:] = _in_use(tools)
             return bool(used)
 
-        report.check("all three servers join, and the gateway uses one", wait_until(is_ready, PATIENCE, 0.1), tools.log("ovsdb-server"))
+        report.check("all three servers join, and the gateway uses one", wait_until(is_ready, PATIENCE, 0.1),
+                     tools.log("ovsdb-server"))
         servers.pop(used[0] if used else 0).kill()
         learns("when its server dies, it goes on with another", 2)
         servers.pop().kill()
         says("a server that has lost its cluster is refused", "is cut off from its cluster")
-        report.check("the gateway keeps its MACs", gateway.json("fabric", check=False).get("remoteMacCount") == 2)
+        report.check("the gateway keeps its MACs", macs() == 2)
 
 
 def _certify(tools: Programs, name: str, ca: str | None) -> None:
@@ -96,7 +102,8 @@ def _socket(folder: Path, number: int) -> str:
 
 def _in_use(tools: Programs) -> list[int]:
     """The server that the gateway is connected to, once all three are members."""
-    query = json.dumps(["_Server", {"op": "select", "table": "Database", "where": [["connected", "==", False]], "columns": ["name"]}])
+    select = {"op": "select", "table": "Database", "where": [["connected", "==", False]], "columns": ["name"]}
+    query = json.dumps(["_Server", select])
     if any("hardware_vtep" in tools.run("ovsdb-client", "query", _socket(tools.folder, number), query) for number in _SERVERS):
         return []
     connections = tools.run("ss", "-Htn", "state", "established")
