@@ -92,8 +92,8 @@ def _old_guest(report: Report, gateway: Gateway, vms: Sequence[virtio.Driver]) -
     def cut(ip: Packet, transport: Packet, kind: int, size: int, count: int) -> list[bytes]:
         frame, start = bytearray(bytes(ether / ip / transport / data)), len(ether / ip)
         # The checksum field holds the sum of the pseudo header.
-        pseudo = bytes(ip)[12 if IP in ip else 8:] + bytes([0, 6 if TCP in transport else 17]) + len(frame[start:]).to_bytes(2, "big")
-        offset = 16 if TCP in transport else 6
+        protocol, offset = (6, 16) if TCP in transport else (17, 6)
+        pseudo = bytes(ip)[12 if IP in ip else 8:] + bytes([0, protocol]) + len(frame[start:]).to_bytes(2, "big")
         frame[start + offset:start + offset + 2] = (checksum(pseudo) ^ 0xffff).to_bytes(2, "big")
         offered = gateway.accounting()["received"] + count
         vms[1].send(virtio.HEADER.pack(1, kind, start + len(transport), size, start, offset, 0) + frame)
