@@ -124,7 +124,14 @@ pub fn measure(
     for round in 0..rounds {
         for (device, case) in runs.clone() {
             progress(&format!("round {} of {rounds}: {}, {case}", round + 1, device.name));
-            match trial.run(device, case, &[]) {
+            let outcome = trial.run(device, case, &[]).or_else(|error| match error {
+                PeersError::Measure { .. } => {
+                    progress(&format!("trying again: {error}"));
+                    trial.run(device, case, &[])
+                }
+                _ => Err(error),
+            });
+            match outcome {
                 Ok(verdict) => samples.push(Sample {
                     device,
                     case,
@@ -134,7 +141,7 @@ pub fn measure(
                     verified: verdict.total.received,
                     wrong: verdict.wrong(),
                 }),
-                // On a busy machine a device may not start in time. Skip this round and keep the others.
+                // On a busy machine a device may not start in time. After a second failure, skip this round and keep the others.
                 Err(error @ PeersError::Measure { .. }) => progress(&format!("left out: {error}")),
                 Err(error) => return Err(error),
             }
