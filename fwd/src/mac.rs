@@ -24,7 +24,8 @@
 //! Per burst, a worker calls:
 //!
 //! 1. [`MacTable::hash`] for all sources and destinations, and a prefetch of their buckets;
-//! 2. [`MacTable::find`] with the burst's [`Kernel`];
+//! 2. a probe of each home bucket with the burst's [`Kernel`], and the steps of [`MacTable::find`] for keys that are
+//!    not there;
 //! 3. for a source: unknown -> a [`LearnEvent`] to the writer; known here -> [`Hit::refresh`] if [`Hit::is_stale`];
 //!    known elsewhere -> [`Hit::move_to`] and a `LearnEvent` with `moved_from` (reserve the slot in the event ring
 //!    *before* the move, or the writer's counts drift).

@@ -25,6 +25,15 @@ impl Candidate {
         Self(hit.word.0 & !ALTERNATE)
     }
 
+    /// Whether the search for `key` matched no slot, so that the key was not in its home bucket.
+    ///
+    /// Also true if another slot with the same upper half (one in 2^32) changed during the search. So use it only where
+    /// an error costs no more than one frame.
+    #[inline(always)]
+    pub(crate) fn is_miss(self, key: Hashed) -> bool {
+        (self.0 ^ key.0) >> 32 != 0
+    }
+
     /// Whether this is a source's entry, and a frame needs neither to move nor to refresh it.
     #[inline(always)]
     pub(crate) fn is_unchanged(self, fresh: FreshEntry) -> bool {
@@ -51,17 +60,13 @@ impl KeyHasher {
         Hashed::new(&self.seed, fid, mac)
     }
 
-    /// Whether `candidate`, from the home bucket of `key`, is that key's entry.
-    #[inline(always)]
-    pub(crate) fn matches(&self, key: Hashed, candidate: Candidate) -> bool {
-        Word(candidate.0).identity() == key.0 & self.identity
-    }
-
-    /// Returns the bridge port number in `candidate`, or the unused number 0 if it is not the entry of `key`.
+    /// Returns the bridge port number in `candidate`, from the home bucket of `key`, or the unused number 0 if it is
+    /// not that key's entry.
     #[inline(always)]
     pub(crate) fn bridge_port(&self, key: Hashed, candidate: Candidate) -> u64 {
-        let number = u64::from(Word(candidate.0).bridge_port().0);
-        number & u64::from(self.matches(key, candidate)).wrapping_neg()
+        let word = Word(candidate.0);
+        let is_entry = word.identity() == key.0 & self.identity;
+        u64::from(word.bridge_port().0) & u64::from(is_entry).wrapping_neg()
     }
 
     /// Returns the entry word of a MAC that is on `bridge_port` and already refreshed at `now`.
@@ -78,31 +83,12 @@ impl KeyHasher {
 
 /// The home buckets of keys.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct HomeBuckets<'t> {
-    pub(super) lines: Lines<'t>,
-    /// Mask of the key bits that are stored in an entry.
-    pub(super) identity: u64,
-}
+pub(crate) struct HomeBuckets<'t>(pub(super) Lines<'t>);
 
 impl<'t> HomeBuckets<'t> {
     #[inline(always)]
     pub(crate) fn of(self, key: Hashed) -> HomeBucket<'t> {
-        HomeBucket(self.lines.get(key.0))
-    }
-
-    /// Whether the home bucket proves that the key has no entry. Uses the same steps as
-    /// [`MacTable::find`](super::MacTable::find).
-    #[inline(always)]
-    pub(crate) fn is_definite_miss<K: Kernel>(self, kernel: K, key: Hashed) -> bool {
-        let home = self.lines.get(key.0);
-        let before = home.meta();
-        if before.overflows(key.class())
-            || kernel.probe(BucketRef(home), key.0 & self.identity) != 0
-        {
-            return false;
-        }
-        fence(Ordering::Acquire);
-        home.meta() == before
+        HomeBucket(self.0.get(key.0))
     }
 }
 
@@ -114,6 +100,14 @@ impl HomeBucket<'_> {
     #[inline(always)]
     pub(crate) fn prefetch(self) {
         kernel::prefetch(self.0);
+    }
+
+    /// Whether no key with this home has ever been in its alternate bucket. That makes an earlier
+    /// [miss](Candidate::is_miss) final, because a displacement changes the meta word before it clears the slot.
+    #[inline(always)]
+    pub(crate) fn has_never_overflowed(self) -> bool {
+        fence(Ordering::Acquire);
+        self.0.meta().is_initial()
     }
 
     /// Returns the slot that most likely holds the key's entry, without a branch.

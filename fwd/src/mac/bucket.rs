@@ -39,6 +39,12 @@ impl Meta {
         self.0 >> (2 * class) & COUNTER_FULL != 0
     }
 
+    /// Whether version and counters are all zero.
+    #[inline]
+    pub(super) fn is_initial(self) -> bool {
+        self.0 == 0
+    }
+
     /// Whether the overflow counter of this class is saturated.
     pub(super) fn is_saturated(self, class: u32) -> bool {
         self.0 >> (2 * class) & COUNTER_FULL == COUNTER_FULL

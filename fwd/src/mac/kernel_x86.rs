@@ -17,7 +17,7 @@ use std::arch::x86_64::{
     _mm256_set1_epi64x, _mm512_set1_epi64, _mm512_testn_epi64_mask, _mm512_xor_si512,
 };
 
-use super::bucket::Bucket;
+use super::bucket::{Bucket, LANES};
 use super::kernel::{BucketRef, Burst, Kernel, Probe};
 use super::word::IDENTITY;
 use crate::sync::Ordering;
@@ -217,6 +217,8 @@ fn candidate_avx2(bucket: &Bucket, key: u64) -> u64 {
     let wanted = _mm256_set1_epi32(((key >> 32) as u32).cast_signed());
     let equal = _mm256_castsi256_ps(_mm256_cmpeq_epi32(upper_halves, wanted));
     let lane = MATCHING_LANE[_mm256_movemask_ps(equal).cast_unsigned() as usize & 0xff];
+    // SAFETY: `MATCHING_LANE` holds only lane numbers.
+    unsafe { std::hint::assert_unchecked(usize::from(lane) < LANES) };
     bucket.slot(lane.into()).load(Ordering::Acquire)
 }
 

@@ -80,6 +80,24 @@ fn lookup_finds_entry_displaced_twice() {
 }
 
 #[test]
+fn bulk_lookup_never_takes_a_displaced_entry_for_absent() {
+    for (before, during) in [(0, 1), (1, 1), (0, 2)] {
+        explore(move || {
+            let (table, mut store) = store();
+            let key = key(&table, 5);
+            insert(&mut store, key, 1);
+            (0..before).for_each(|_| displace(&mut store, key));
+            let reader = thread::spawn(move || {
+                let home = table.homes().of(key);
+                assert!(!(home.candidate(Scalar, key).is_miss(key) && home.has_never_overflowed()));
+            });
+            (0..during).for_each(|_| displace(&mut store, key));
+            reader.join().unwrap();
+        });
+    }
+}
+
+#[test]
 fn mac_move_survives_concurrent_displacement() {
     for before in 0..2 {
         explore(move || {

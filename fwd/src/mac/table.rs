@@ -1,5 +1,7 @@
 //! The table as workers see it: look up, refresh, move. Nothing here allocates, locks or waits.
 
+use std::hint::select_unpredictable;
+
 use bridge_model::types::{BridgePortId, Fid};
 
 use super::age::AgeEpoch;
@@ -119,13 +121,15 @@ impl MacTable {
     /// Returns a by-value view of the home buckets for the loop that looks up a burst.
     #[inline]
     pub(crate) fn homes(&self) -> HomeBuckets<'_> {
-        HomeBuckets { lines: self.buckets.lines(), identity: !self.mask }
+        HomeBuckets(self.buckets.lines())
     }
 
-    /// Prefetches the alternate bucket of a key.
+    /// Prefetches the alternate bucket of a key, if the key may be there.
     #[inline]
     pub(crate) fn prefetch_alternate(&self, key: Hashed) {
-        kernel::prefetch(self.alternate(key));
+        let home = self.home(key);
+        let overflows = home.meta().overflows(key.class());
+        kernel::prefetch(select_unpredictable(overflows, self.alternate(key), home));
     }
 
     /// Looks up a key. Never misses a present entry, even during concurrent changes.

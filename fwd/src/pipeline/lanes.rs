@@ -67,6 +67,12 @@ impl Lanes {
         )
     }
 
+    /// Returns the lanes that pass `test`. Unlike [`retain`](Self::retain), it has no branch on the result.
+    #[inline(always)]
+    pub(super) fn filter(self, test: impl Fn(usize) -> bool) -> Self {
+        Self(self.indices().fold(0, |bits, index| bits | u64::from(test(index)) << index))
+    }
+
     /// Like [`retain`](Self::retain), and passes `step` the lane's item of `column`, which is as long as the burst.
     #[inline(always)]
     pub(super) fn retain_with<T>(

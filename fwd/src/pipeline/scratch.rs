@@ -128,7 +128,7 @@ pub(super) struct Scratch {
     pub(super) egress_ifs: [InterfaceId; BURST],
     /// The frames whose number in `found` is 0.
     pub(super) unresolved: Lanes,
-    /// The unicast frames whose `keys` certainly have no entry.
+    /// The unicast frames whose `keys` were found to have no entry.
     pub(super) absent: [Lanes; 2],
     /// Control frames to remove from the burst, by ascending index.
     pub(super) punted: ArrayVec<(usize, Punted), BURST>,

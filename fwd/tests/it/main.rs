@@ -10,6 +10,7 @@
 mod accounting;
 mod bench;
 mod capture_mirror;
+mod crowded_table;
 mod differential;
 mod edge_cases;
 mod external_vteps;

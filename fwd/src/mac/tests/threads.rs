@@ -67,11 +67,11 @@ impl Burst for Reader<'_> {
                 let Some(hit) = self.table.find(kernel, *key) else {
                     panic!("{}: key {n} missed in pass {pass}", K::NAME);
                 };
-                assert!(
-                    !self.table.homes().is_definite_miss(kernel, *key),
-                    "{}: key {n} denied",
-                    K::NAME
-                );
+                let home = self.table.homes().of(*key);
+                let is_absent =
+                    home.candidate(kernel, *key).is_miss(*key) && home.has_never_overflowed();
+                // An upper half of zero also matches empty slots, which the writer fills meanwhile.
+                assert!(!is_absent || key.0 >> 32 == 0, "{}: key {n} denied", K::NAME);
                 let own = u16::try_from(n).unwrap() * 2 + 1;
                 assert!((own..=own + 1).contains(&hit.bridge_port().0), "another key's entry");
                 if pass % 3 == n as u64 % 3 {

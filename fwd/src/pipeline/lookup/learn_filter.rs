@@ -10,7 +10,7 @@ const SLOTS: usize = 4096;
 
 /// One worker's filter: 64 KiB, touched only by frames from unknown MACs.
 #[derive(Debug)]
-pub(super) struct LearnFilter(Box<[Report]>);
+pub(super) struct LearnFilter(Box<[Report; SLOTS]>);
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Report {
@@ -21,14 +21,15 @@ struct Report {
 
 impl LearnFilter {
     pub(super) fn new() -> Self {
-        Self(vec![Report::default(); SLOTS].into())
+        let reports = vec![Report::default(); SLOTS].try_into();
+        Self(reports.unwrap_or_else(|_| unreachable!("the length is SLOTS")))
     }
 
     #[inline]
-    fn slot(&mut self, key: u64) -> Option<&mut Report> {
+    fn slot(&mut self, key: u64) -> &mut Report {
         // Fibonacci hashing. A collision causes a duplicate event, never a missing one.
         let index = key.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (u64::BITS - SLOTS.ilog2());
-        self.0.get_mut(usize::try_from(index).unwrap_or(0))
+        &mut self.0[usize::try_from(index).unwrap_or(0)]
     }
 
     /// Whether this exact event is still pending at the learner.
@@ -41,20 +42,17 @@ impl LearnFilter {
         iteration: u32,
     ) -> bool {
         let key = u64::from(fid.0) << 48 | mac;
-        self.slot(key).is_some_and(|report| {
-            report.key == key
-                && report.bridge_port == bridge_port.0
-                && iteration.wrapping_sub(report.iteration) < 2
-        })
+        let report = self.slot(key);
+        report.key == key
+            && report.bridge_port == bridge_port.0
+            && iteration.wrapping_sub(report.iteration) < 2
     }
 
     /// Records a sent event.
     #[inline]
     pub(super) fn insert(&mut self, fid: Fid, mac: u64, bridge_port: BridgePortId, iteration: u32) {
         let key = u64::from(fid.0) << 48 | mac;
-        if let Some(slot) = self.slot(key) {
-            *slot = Report { key, bridge_port: bridge_port.0, iteration };
-        }
+        *self.slot(key) = Report { key, bridge_port: bridge_port.0, iteration };
     }
 }
 

@@ -192,12 +192,12 @@ impl LearnSender {
     pub(super) fn report_new_burst(
         &mut self,
         (fid, bridge_port): (Fid, BridgePortId),
-        (macs, mut lanes): (&[u64; BURST], Lanes),
+        (macs, lanes): (&[u64; BURST], Lanes),
         iteration: u32,
         counters: &mut CounterWriter,
     ) {
         let count = lanes.count() as usize;
-        let macs = std::iter::from_fn(|| lanes.pop().map(|index| macs[index]));
+        let macs = lanes.indices().map(|index| macs[index]);
         let Ok(chunk) = self.ring.write_chunk_uninit(count) else {
             return macs
                 .for_each(|mac| self.report_new((fid, bridge_port), mac, iteration, counters));

@@ -40,7 +40,7 @@ pub(super) fn probe_burst<K: Kernel, I: Io>(
     if scratch.unresolved != Lanes::NONE {
         kernel.outlined(
             #[inline(always)]
-            move || probe_missed(kernel, table, scratch, count),
+            || probe_missed(kernel, table, scratch, &homes, count),
         );
     }
 }
@@ -112,10 +112,16 @@ fn store_found(hasher: &KeyHasher, scratch: &mut Scratch, index: usize) -> u64 {
     number
 }
 
-/// The second pass, over the keys of undecided unicast frames whose candidate is not their entry.
+/// The second pass, over the keys of undecided unicast frames that were not in their home bucket.
 #[inline(always)]
 #[expect(clippy::needless_bitwise_bool, reason = "a branch would end the vector code")]
-fn probe_missed<K: Kernel>(kernel: K, table: &MacTable, scratch: &mut Scratch, count: usize) {
+fn probe_missed<K: Kernel>(
+    kernel: K,
+    table: &MacTable,
+    scratch: &mut Scratch,
+    homes: &Homes<'_>,
+    count: usize,
+) {
     let unicast = Lanes::select(
         count,
         #[inline(always)]
@@ -127,35 +133,31 @@ fn probe_missed<K: Kernel>(kernel: K, table: &MacTable, scratch: &mut Scratch, c
     if unicast & scratch.unresolved == Lanes::NONE {
         return;
     }
-    let (hasher, homes) = (table.hasher(), table.homes());
-    let mut displaced = [Lanes::NONE; 2];
+    let mut doubtful = [Lanes::NONE; 2];
     for side in [SOURCE, DESTINATION] {
         let (keys, candidates) = (&scratch.keys[side], &scratch.candidates[side]);
         let missed = unicast
             & Lanes::select(
                 count,
                 #[inline(always)]
-                |index| !hasher.matches(keys[index], candidates[index]),
+                |index| candidates[index].is_miss(keys[index]),
             );
-        scratch.absent[side] = missed.retain(
-            #[inline(always)]
-            |index| homes.is_definite_miss(kernel, keys[index]),
-        );
-        displaced[side] = missed - scratch.absent[side];
-        for index in displaced[side].indices() {
+        scratch.absent[side] = missed.filter(|index| homes[side][index].has_never_overflowed());
+        doubtful[side] = missed - scratch.absent[side];
+        for index in doubtful[side].indices() {
             table.prefetch_alternate(keys[index]);
         }
     }
     for side in [SOURCE, DESTINATION] {
-        for index in displaced[side].indices() {
+        for index in doubtful[side].indices() {
             match table.find_in_both(kernel, scratch.keys[side][index]) {
                 Some(hit) => scratch.candidates[side][index] = Candidate::of(&hit),
                 None => scratch.absent[side].insert(index),
             }
         }
     }
-    let mut resolved = Lanes::NONE;
-    for index in (displaced[SOURCE] | displaced[DESTINATION]).indices() {
+    let (hasher, mut resolved) = (table.hasher(), Lanes::NONE);
+    for index in (doubtful[SOURCE] | doubtful[DESTINATION]).indices() {
         if store_found(&hasher, scratch, index) != 0 {
             resolved.insert(index);
         }
