@@ -63,6 +63,16 @@ impl Inner {
         (header.ether_type(), packet.unwrap_or_default())
     }
 
+    /// Returns the protocol that a frame of the generator with this `EtherType` has.
+    #[inline]
+    pub const fn of(ether_type: u16) -> Self {
+        match ether_type {
+            ETHER_TYPE_IPV4 => Self::Ipv4,
+            ETHER_TYPE_IPV6 => Self::Ipv6,
+            _ => Self::Raw,
+        }
+    }
+
     /// Splits the headers off an Ethernet payload. Returns `None` if it is not the generator's protocol.
     #[inline(always)]
     pub fn strip(ether_type: u16, bytes: &[u8]) -> Option<Stripped<'_>> {

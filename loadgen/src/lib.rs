@@ -34,6 +34,7 @@ pub mod profile;
 pub mod result;
 pub mod search;
 pub mod session;
+pub mod share;
 pub mod sink;
 pub mod source;
 pub mod steady;

@@ -26,6 +26,8 @@ pub struct Probe {
 impl Probe {
     /// Encoded length in bytes: the UDP payload of a minimum-length frame with IPv4.
     pub const LEN: usize = 18;
+    /// Offset of the bytes that change with the sequence number.
+    pub const NUMBER: usize = 8;
     /// The `lane` of a malformed frame, which no bridge may forward.
     pub const MALFORMED: u16 = u16::MAX;
     /// Flag in `data_len`: the payload was not written, and only its length is verified.
@@ -71,21 +73,34 @@ impl Probe {
         u64::from(self.lane) | u64::from(self.data_len) << 16 | u64::from(self.stamp) << 32
     }
 
-    /// Decodes a probe. Returns `None` if it, the MACs or the headers were corrupted.
+    /// Returns the fields of an encoded probe without verifying them.
     #[inline]
     #[expect(clippy::cast_possible_truncation, reason = "the fields of a word")]
-    pub fn decode(addresses: &[u8; 12], digest: u64, wire: &[u8; Self::LEN]) -> Option<Self> {
-        let (&[head, tail], found) = wire.as_chunks::<8>() else { return None };
-        let [head, tail] = [head, tail].map(u64::from_le_bytes);
-        (found == check(partial_sum(addresses, digest, head), tail)).then_some(Self {
+    pub fn unchecked(wire: &[u8; Self::LEN]) -> Self {
+        let [head, tail] = words(wire);
+        Self {
             run: tail as u8,
             stream: (tail >> 8) as u8,
             lane: head as u16,
             data_len: (head >> 16) as u16,
             sequence: tail >> 16,
             stamp: (head >> 32) as u32,
-        })
+        }
     }
+
+    /// Decodes a probe. Returns `None` if it, the MACs or the headers were corrupted.
+    #[inline]
+    pub fn decode(addresses: &[u8; 12], digest: u64, wire: &[u8; Self::LEN]) -> Option<Self> {
+        let [head, tail] = words(wire);
+        let is_intact = wire[16..] == check(partial_sum(addresses, digest, head), tail);
+        is_intact.then(|| Self::unchecked(wire))
+    }
+}
+
+#[inline]
+fn words(wire: &[u8; Probe::LEN]) -> [u64; 2] {
+    let word = |at: usize| wire[at..].first_chunk().map_or(0, |word| u64::from_le_bytes(*word));
+    [word(0), word(Probe::NUMBER)]
 }
 
 /// Returns the terms of the check value, except that of the probe's second word.
@@ -122,7 +137,7 @@ impl Unnumbered {
     #[inline]
     pub fn number(self, wire: &mut [u8; Probe::LEN], sequence: u64) {
         let tail = u64::from(self.origin) | sequence << 16;
-        wire[8..16].copy_from_slice(&tail.to_le_bytes());
+        wire[Probe::NUMBER..16].copy_from_slice(&tail.to_le_bytes());
         wire[16..].copy_from_slice(&check(self.sum, tail));
     }
 }

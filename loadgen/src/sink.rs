@@ -11,8 +11,9 @@ use crate::latency::Latency;
 use crate::neighbor::NeighborFrame;
 use crate::probe::Probe;
 use crate::profile::Stream;
+use crate::share::Share;
 use crate::tally::Tally;
-use crate::template::{Template, payload};
+use crate::template::{Shape, Template, payload};
 use crate::tunnel::{Opened, Tunnel};
 use crate::window::{Arrival, Window};
 
@@ -23,6 +24,8 @@ struct Expected {
     arrives: Tagging,
     /// Whether frames arrive on two uplinks.
     is_split: bool,
+    /// Selects the runs of in-order frames that are verified in full.
+    verified: Share,
     window: Window,
     /// Whether latency is recorded. Without a rate it would only reflect queue lengths.
     is_paced: bool,
@@ -99,7 +102,8 @@ impl Sink {
             let latency = Latency::new(ticks_per_second)?;
             let Stream { to, arrives, .. } = *stream;
             let (is_paced, is_split) = (stream.rate.is_some(), stream.also_to.is_some());
-            Ok(Expected { to, arrives, is_split, window: Window::default(), is_paced, latency })
+            let (verified, window) = (Share::new(stream.verified), Window::default());
+            Ok(Expected { to, arrives, is_split, verified, window, is_paced, latency })
         });
         let ends = streams.iter().flat_map(|stream| {
             let also = stream.also_to.map(|(port, tunnel)| (port, Some(tunnel)));
@@ -163,14 +167,23 @@ impl Sink {
         let row = InOrderRun {
             stream,
             sequence: expected.window.next(),
-            first: expected.arrives.number(0),
             now,
             latency: expected.is_paced.then_some(&mut expected.latency),
         };
+        let (first, network) = (expected.arrives.number(0), Shape::of(expected.arrives).network());
+        let has_number = |seen: &Verified<'_>| {
+            seen.number == first.map(|first| first + u32::from(seen.probe.lane))
+        };
         let count = match tunnel {
-            None => row.count(frames, |frame| read(frame, run).ok()),
+            _ if !expected.verified.hit() => {
+                row.count(frames, |frame| glance(frame, network).filter(|probe| probe.run == run))
+            }
+            None => {
+                row.count(frames, |frame| Some(read(frame, run).ok().filter(has_number)?.probe))
+            }
             Some(tunnel) => row.count(frames, |frame| {
-                decapsulate(tunnel, frame, run).ok().filter(|seen| seen.has_right_vteps(tunnel))
+                let seen = decapsulate(tunnel, frame, run).ok().filter(has_number)?;
+                seen.has_right_vteps(tunnel).then_some(seen.probe)
             }),
         };
         expected.window.extend(count as u64);
@@ -272,8 +285,6 @@ struct InOrderRun<'l> {
     stream: u8,
     /// Sequence number of the first frame.
     sequence: u64,
-    /// The VID or VNI of the stream's first VLAN.
-    first: Option<u32>,
     now: u64,
     latency: Option<&'l mut Latency>,
 }
@@ -281,18 +292,13 @@ struct InOrderRun<'l> {
 impl InOrderRun<'_> {
     /// Returns the number of leading `frames` that continue the sequence, and records their latencies.
     #[inline(never)]
-    fn count<'f>(
-        mut self,
-        frames: &[&'f [u8]],
-        verify: impl Fn(&'f [u8]) -> Option<Verified<'f>>,
-    ) -> usize {
+    fn count(mut self, frames: &[&[u8]], verify: impl Fn(&[u8]) -> Option<Probe>) -> usize {
         for (index, &frame) in frames.iter().enumerate() {
             Access::Read.look_ahead(frames, index);
-            let Some(Verified { probe, number, .. }) = verify(frame) else { return index };
+            let Some(probe) = verify(frame) else { return index };
             let is_next = probe.stream == self.stream
                 && probe.sequence == self.sequence + index as u64
-                && probe.lane != Probe::MALFORMED
-                && number == self.first.map(|first| first + u32::from(probe.lane));
+                && probe.lane != Probe::MALFORMED;
             if !is_next {
                 return index;
             }
@@ -302,6 +308,15 @@ impl InOrderRun<'_> {
         }
         frames.len()
     }
+}
+
+/// Returns the probe of a frame whose Ethernet payload is at offset `network`, and verifies only the frame's length.
+#[inline(always)]
+fn glance(frame: &[u8], network: usize) -> Option<Probe> {
+    let (header, packet) = frame.split_at_checked(network)?;
+    let data = packet.get(Inner::of(u16::from_be_bytes(*header.last_chunk()?)).header_len()..)?;
+    let probe = Probe::unchecked(data.first_chunk()?);
+    (usize::from(probe.data_len & !Probe::HOLLOW) == data.len()).then_some(probe)
 }
 
 /// Whether `found` is the expected payload after `probe`, behind IP and UDP headers of `header_len` bytes.

@@ -9,6 +9,7 @@ use crate::pace::Pacer;
 use crate::prepared::{FLOWS_MAX, Prepared};
 use crate::probe::Probe;
 use crate::profile::Stream;
+use crate::share::Share;
 use crate::tally::Tally;
 use crate::template::{BLOCK, Patch, Shape, Template};
 use crate::tunnel::Kind;
@@ -20,35 +21,6 @@ const BROADCAST: u64 = 0xffff_ffff_ffff;
 const RESERVED_VID: u32 = 4095;
 /// Distance in frames at which a third block is prefetched.
 const THIRD_BLOCK_AHEAD: usize = 12;
-
-/// Selects a fraction of the frames, evenly spaced.
-#[derive(Clone, Copy, Debug)]
-struct Share {
-    step: u64,
-    sum: u64,
-}
-
-impl Share {
-    const WHOLE: u64 = 1 << 32;
-
-    #[expect(
-        clippy::cast_possible_truncation,
-        clippy::cast_precision_loss,
-        clippy::cast_sign_loss,
-        reason = "between 0 and 2^32"
-    )]
-    fn new(share: f64) -> Self {
-        Self { step: (share.clamp(0.0, 1.0) * Self::WHOLE as f64) as u64, sum: 0 }
-    }
-
-    #[inline]
-    const fn hit(&mut self) -> bool {
-        self.sum += self.step;
-        let hit = self.sum >= Self::WHOLE;
-        self.sum &= Self::WHOLE - 1;
-        hit
-    }
-}
 
 /// The sending end of a stream.
 #[derive(Debug)]
@@ -109,11 +81,11 @@ impl Source {
 
     fn prepare(&self) -> Option<Prepared> {
         let ([template], shape) = (&self.templates[..], Shape::of(self.sends)) else { return None };
-        if !self.is_plain || self.flows.count() > FLOWS_MAX || template.has_checksum() {
+        if !self.is_plain || self.flows.count() > FLOWS_MAX {
             return None;
         }
         let frame = |flow| template.to_frame(&self.patch(self.flows.get(flow), 0));
-        Prepared::new((0..self.flows.count()).map(frame), shape)
+        Prepared::new((0..self.flows.count()).map(frame), shape, template.has_checksum())
     }
 
     /// The send counts, with the frames that were due before `end` and not sent.
@@ -258,12 +230,14 @@ mod tests {
     fn prebuilt_frames_equal_individually_built_ones() {
         let tunnel =
             "vlan = '5-9'\n[tunnels.a]\nkind = 'vxlan'\nlocal = '192.0.2.1'\nremote = '192.0.2.2'";
+        let checksums = format!("inner = 'ipv4'\n{tunnel}\nudp_checksum = 'computed'");
         for keys in [
             "octets = 60",
             "vlan = '5-9'\norder = 'random'",
             "octets = 128",
             "inner = 'ipv4'",
             tunnel,
+            &checksums,
         ] {
             let text = format!(
                 "interfaces.a.kind = 'ring'\n[streams.s]\nfrom = 'a'\nto = 'a'\nstations = 9\n{keys}"

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 /// Consecutive VTEP addresses, which differ only in their last 32 bits.
 ///
 /// Each VNI has `per_vni` of them: the first VNI the first ones, the next VNI the following ones, wrapping around.
-/// Consecutive MACs are behind consecutive VTEPs of their VNI.
+/// Consecutive MACs are spread evenly over the VTEPs of their VNI.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Vteps {
     /// The first address.
@@ -28,12 +28,14 @@ impl Vteps {
         if self.count == 1 {
             return 0;
         }
-        let within = mac % u32::from(self.per_vni);
+        // Fibonacci hashing, which needs no division.
+        let hash = u64::from(mac.wrapping_mul(0x9e37_79b1));
+        let within = ((hash * u64::from(self.per_vni)) >> 32) as u32;
         if self.per_vni == self.count {
-            within
-        } else {
-            (self.start(lane) + within) % u32::from(self.count)
+            return within;
         }
+        let (index, count) = (self.start(lane) + within, u32::from(self.count));
+        if index < count { index } else { index % count }
     }
 
     /// Whether the VTEP with this index is in the stream's VNI number `lane`.

@@ -50,6 +50,9 @@ pub struct Stream {
     pub malformed: f64,
     /// The fraction of long frames whose payload is written and verified, 0 to 1.
     pub payloads: f64,
+    /// The fraction of received batches that are verified in full, 0 to 1. Of the others, frames that arrive in order
+    /// are checked only for their sequence number and length.
+    pub verified: f64,
     /// Frames per second; `None`: as fast as possible.
     pub rate: Option<f64>,
 }
@@ -68,6 +71,7 @@ impl Stream {
             frame_lens: vec![MIN_TAGGED_LEN],
             broadcast: 0.0,
             malformed: 0.0,
+            verified: 1.0,
             rate: Some(rate),
             ..self.clone()
         }
@@ -115,6 +119,7 @@ struct Section {
     broadcast: Option<f64>,
     malformed: Option<f64>,
     payloads: Option<f64>,
+    verified: Option<f64>,
     rate: Option<f64>,
 }
 
@@ -173,6 +178,7 @@ pub(super) fn read(
         broadcast: keys.share("broadcast", section.broadcast)?,
         malformed: keys.share("malformed", section.malformed)?,
         payloads: keys.share("payloads", section.payloads.or(Some(1.0)))?,
+        verified: keys.share("verified", section.verified.or(Some(1.0)))?,
         rate: keys.rate(section.rate)?,
     })
 }

@@ -26,6 +26,7 @@ fn stream() -> Stream {
         broadcast: 0.0,
         malformed: 0.0,
         payloads: 1.0,
+        verified: 1.0,
         rate: None,
     }
 }
@@ -78,8 +79,7 @@ fn tunnelled(by: Tunnel) -> Tagging {
 fn frame_counts_only_at_the_peer_of_its_destination() {
     let device = Tunnel::example(Kind::Vxlan);
     let peer = |index: u8| Vteps::one([198, 18, 0, index].into());
-    // The second VNI has the peers 2 and 3. An even MAC is behind the first of them, and a broadcast counts at the
-    // second.
+    // The second VNI has the peers 2 and 3. MAC 2 is behind the first of them, where a broadcast also counts.
     let our_vteps = Vteps { count: 4, per_vni: 2, ..peer(0) };
     let stream =
         Stream { arrives: tunnelled(Tunnel { our_vteps, ..device.reversed() }), ..stream() };
@@ -143,6 +143,22 @@ fn batch_verification_matches_frame_by_frame() {
             assert_eq!((sink.tallies[0], sink.corrupt, sink.foreign), singly, "{tagging:?} {at}");
         }
     }
+}
+
+#[test]
+fn batches_outside_the_verified_share_are_checked_for_order_and_length() {
+    let stream = Stream { verified: 0.5, ..stream() };
+    let mut sink = Sink::new(&[stream], 7, 1_000_000).unwrap();
+    let mut receive = |sequences: [u64; 3], damage: fn(&mut Vec<u8>)| {
+        let mut frames = sequences.map(|at| frame_with(Inner::Ipv4, Tagging::Untagged, 100, at));
+        damage(&mut frames[2]);
+        sink.verify(1, &frames.each_ref().map(Vec::as_slice), 100);
+        (sink.tallies[0].duplicates, sink.corrupt)
+    };
+    assert_eq!(receive([0, 1, 2], |frame| frame[0] ^= 2), (0, 0));
+    assert_eq!(receive([3, 4, 5], |frame| frame[0] ^= 2), (0, 1));
+    assert_eq!(receive([6, 7, 8], |frame| frame.truncate(99)), (0, 2));
+    assert_eq!(receive([8, 9, 9], |_| ()), (1, 2));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use super::case::{Case, Underlay, Work, name};
+use super::case::{Case, Underlay, Variant, Work, name};
 use super::device::Device;
 
 /// The generator's interfaces: the trunk, the other side, and a second uplink.
@@ -11,6 +11,10 @@ pub(super) const ENDS: [&str; 3] = ["near", "far", "far2"];
 /// The fraction of long frames whose payload is written and verified. Doing so for all would make the generator the
 /// bottleneck: it would touch 24 cache lines per frame, and a zero-copy device only one.
 const PAYLOADS: f64 = 0.01;
+
+/// The fraction of the batches that are verified in full, where a case has more than the plain parameters. Verifying
+/// all takes a core longer than Sluice takes to forward them.
+const VERIFIED: f64 = 0.125;
 
 /// Returns the interfaces that a case uses.
 pub(super) fn ends(case: Case) -> &'static [&'static str] {
@@ -38,6 +42,7 @@ pub(super) fn build(device: &Device, case: Case, passes: u32) -> String {
     };
     let stations = (case.macs / passes / 2).max(1);
     let (inner, broadcast) = (name(&case.variant.inner), u8::from(case.work == Work::Flood));
+    let verified = if case.variant == Variant::PLAIN { 1.0 } else { VERIFIED };
     for ((from, vlan, tag), (to, arrives, _)) in directions {
         let octets: Vec<u32> =
             case.frames.lengths().iter().map(|len| u32::from(len + tag)).collect();
@@ -45,7 +50,7 @@ pub(super) fn build(device: &Device, case: Case, passes: u32) -> String {
             text,
             "[streams.{from}]\nfrom = '{from}'\nto = '{to}'\nvlan = '{vlan}'\narrives = '{arrives}'\n\
              octets = {}\npayloads = {PAYLOADS}\nstations = {stations}\norder = 'random'\n\
-             inner = '{inner}'\nbroadcast = {broadcast}.0",
+             inner = '{inner}'\nbroadcast = {broadcast}.0\nverified = {verified:.3}",
             toml::Value::from(octets)
         );
         if case.has_two_uplinks() && *to == ENDS[1] {

@@ -232,8 +232,8 @@ const SPECS: [Spec; 20] = [
                  IPv4 and IPv6 inside, MACs and peers in random order, and UDP checksums from the peers. Sluice's trunk is \
                  on an MLAG with leases; the other switches have a plain trunk. testpmd in io mode looks at no frame: it \
                  is what DPDK's driver costs. Devices use zero copy, except in the case with copies, which is Sluice's \
-                 default. Every frame that comes back is verified. A rate is the median of whole intervals of 100 ms, \
-                 both directions together. Ratios are between measurements of one round.",
+                 default. Order and length of every frame are verified, and one batch in eight in full. A rate is the \
+                 median of whole intervals of 100 ms, both directions together. Ratios are between measurements of one round.",
         run: |context| gateway::rates(context, "P15"),
     },
     Spec {
