@@ -23,15 +23,15 @@ const USABLE: u64 = 1 << 63;
 pub struct PathAddress(AtomicU64);
 
 impl PathAddress {
-    /// Returns the MAC in the low 48 bits, unless the next hop is unresolved or the path is avoided.
+    /// Returns a little-endian word that begins with the MAC, unless the next hop is unresolved or the path is avoided.
     #[inline]
     pub(crate) fn address(&self) -> Option<u64> {
         let word = self.0.load(Ordering::Relaxed);
-        (word & USABLE != 0).then_some(word & !USABLE)
+        (word & USABLE != 0).then_some(word)
     }
 
     pub(crate) fn set(&self, address: Option<MacAddr>) {
-        let word = address.map_or(0, |address| address.to_u64() | USABLE);
+        let word = address.map_or(0, |address| (address.to_u64() << 16).swap_bytes() | USABLE);
         self.0.store(word, Ordering::Relaxed);
     }
 }

@@ -156,7 +156,13 @@ impl BridgePortImage {
     pub(crate) const fn as_tunnel(&self) -> (usize, u32) {
         // Peer indices are below 0x7fff. A retired bridge port yields exactly 0x7fff, and a local interface yields a
         // larger value.
-        ((self.interface ^ PEER) as usize, self.push.vni())
+        (Self::peer_index(self.interface()), self.push.vni())
+    }
+
+    /// Returns the peer index in a tunnel's [interface number](Self::interface). It is out of range for any other.
+    #[inline]
+    pub(crate) const fn peer_index(interface: InterfaceId) -> usize {
+        (interface.0 ^ PEER) as usize
     }
 
     /// Whether the bridge port is in use and is not a tunnel.
@@ -260,6 +266,12 @@ impl WideBridgePort {
     pub(crate) const fn tag(self, tci: u16) -> u64 {
         let tpid = if self.0[0] & 1 << 12 == 0 { 0x0081 } else { 0xa888 };
         tpid | (self.0[0] & 0xfff | tci as u64 & 0xf000).swap_bytes() >> 32
+    }
+
+    /// [`BridgePortImage::counters`] of a tunnel, which has no MTU to mask.
+    #[inline]
+    pub(crate) const fn tunnel_counters(self) -> u64 {
+        self.0[1]
     }
 
     /// Returns a key that is equal for bridge ports that one egress loop can process together: plain interfaces that

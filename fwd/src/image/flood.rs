@@ -4,6 +4,37 @@ use bridge_model::compile::{BridgePortRoute, FidTable, Tables};
 use bridge_model::types::BridgePortId;
 
 use super::error::{ImageError, dangling, index_u32};
+use super::{BridgePortImage, ClassEntry, Image};
+
+/// Iterates over the usable bridge ports of a flood list. Iterator adapters would cost a call for every copy.
+#[derive(Debug)]
+pub(crate) struct Targets<'i> {
+    pub(super) image: &'i Image,
+    pub(super) list: std::slice::Iter<'i, u32>,
+    /// The index of the ingress bridge port, which is skipped.
+    pub(super) from: usize,
+    /// The class whose split horizon applies; none does if its group is 0.
+    pub(super) split_horizon: ClassEntry,
+}
+
+impl<'i> Iterator for Targets<'i> {
+    type Item = &'i BridgePortImage;
+
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "runs for every flooded copy")]
+    fn next(&mut self) -> Option<Self::Item> {
+        loop {
+            let index = *self.list.next()? as usize;
+            if let Some(to) = self.image.bridge_ports.get(index)
+                && index != self.from
+                && self.image.is_usable(to)
+                && !to.violates_split_horizon(&self.split_horizon)
+            {
+                return Some(to);
+            }
+        }
+    }
+}
 
 /// The position of one flood list in the array shared by all domains.
 #[derive(Clone, Copy, Debug)]

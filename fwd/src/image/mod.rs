@@ -360,8 +360,7 @@ impl Image {
         class: ClassEntry,
         list: Flood,
     ) -> impl Iterator<Item = &BridgePortImage> {
-        self.flood_candidates(class, list)
-            .filter(move |bridge_port| !bridge_port.violates_split_horizon(&class))
+        flood::Targets { split_horizon: class, ..self.flood_candidates(class, list) }
     }
 
     /// Returns the drop reason for a frame without [flood targets](Self::flood_targets).
@@ -378,20 +377,13 @@ impl Image {
 
     /// Returns the flood list of a class's domain, without the ingress bridge port and peers that are down.
     #[inline]
-    pub(crate) fn flood_candidates(
-        &self,
-        class: ClassEntry,
-        list: Flood,
-    ) -> impl Iterator<Item = &BridgePortImage> {
+    pub(crate) fn flood_candidates(&self, class: ClassEntry, list: Flood) -> flood::Targets<'_> {
         let fid = self.fid(class.word.fid());
         let from = fid.bridge_ports.index(class.word.bridge_port());
         let first = fid.flood[list as usize] as usize;
         let list = self.floods.get(first..first + usize::from(fid.flood_count[list as usize]));
-        list.unwrap_or_default().iter().filter_map(move |index| {
-            let index = *index as usize;
-            let bridge_port = self.bridge_ports.get(index).filter(|_| index != from)?;
-            self.is_usable(bridge_port).then_some(bridge_port)
-        })
+        let split_horizon = ClassEntry { group: 0, ..class };
+        flood::Targets { image: self, list: list.unwrap_or_default().iter(), from, split_horizon }
     }
 
     /// Returns the port that a bridge port is counted for, or `None` if it is retired.

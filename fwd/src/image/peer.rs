@@ -9,7 +9,7 @@ use bridge_model::topology::{Fragmentation, IpFamily, SendsTo, TunnelDscp};
 use bridge_model::types::InterfaceId;
 use wire::checksum;
 use wire::ip::{ETHER_TYPE_IPV4, ETHER_TYPE_IPV6, PROTOCOL_GRE, PROTOCOL_UDP};
-use wire::tunnel::{GRE_ETHERNET, GRE_FLAG_KEY, Mark, VXLAN_FLAG_VNI};
+use wire::tunnel::{GRE_ETHERNET, GRE_FLAG_KEY, Mark};
 
 use crate::counters::PortSlot;
 use crate::lag::AtomicLag;
@@ -115,10 +115,6 @@ pub(crate) struct PeerImage {
     pub(crate) udp_checksum: bool,
     /// Mask applied to the mark: all bits for a host, none for an external VTEP.
     mark_mask: u8,
-    /// The sum of the addresses and the protocol of the UDP pseudo header, not folded.
-    pub(crate) pseudo_sum: u32,
-    /// `pseudo_sum` plus the words of the UDP and VXLAN headers that are the same for every frame.
-    pub(crate) udp_sum: u32,
     /// Determines which oversized frames are fragmented. The fields below are read only for oversized frames.
     pub(crate) fragmentation: Fragmentation,
     /// The largest outer packet, in bytes.
@@ -168,10 +164,6 @@ impl PeerImage {
         registry: &UnderlayRegistry,
         link: impl Fn(&PathTable) -> Option<(&'l UnderlayLinkTable, Option<Arc<AtomicLag>>)>,
     ) -> Option<Self> {
-        let mut sum = WordSum::default();
-        sum.add_address(peer.local);
-        sum.add_address(peer.remote);
-        sum.0 += u32::from(PROTOCOL_UDP);
         let paths = peer
             .paths
             .iter()
@@ -181,10 +173,6 @@ impl PeerImage {
         let copied_class = dscp_bits | if peer.ecn { 3 } else { 0 };
         let udp_checksum =
             matches!(peer.encapsulation, Encapsulation::Vxlan { checksum: true, .. });
-        let port = match peer.encapsulation {
-            Encapsulation::Vxlan { port, .. } => port,
-            Encapsulation::Gre => 0,
-        };
         Some(Self {
             paths,
             state: registry.peer(&peer.name),
@@ -193,8 +181,6 @@ impl PeerImage {
             copied_class,
             mark_mask: if peer.is_host { u8::MAX } else { 0 },
             udp_checksum,
-            pseudo_sum: sum.0,
-            udp_sum: sum.0 + u32::from(port) + (u32::from(VXLAN_FLAG_VNI) << 8),
             fragmentation: peer.fragmentation,
             mtu: peer.mtu,
             overhead: peer.overhead(),
@@ -297,24 +283,5 @@ impl PathImage {
             ip_checksum,
             lag,
         })
-    }
-}
-
-/// A sum of 16-bit words. A header has too few words to overflow it.
-#[derive(Default)]
-struct WordSum(u32);
-
-impl WordSum {
-    fn add_bytes(&mut self, bytes: &[u8]) {
-        for word in bytes.chunks_exact(2) {
-            self.0 += word.try_into().map_or(0, |word| u32::from(u16::from_be_bytes(word)));
-        }
-    }
-
-    fn add_address(&mut self, address: IpAddr) {
-        match address {
-            IpAddr::V4(v4) => self.add_bytes(&v4.octets()),
-            IpAddr::V6(v6) => self.add_bytes(&v6.octets()),
-        }
     }
 }

@@ -71,9 +71,9 @@ impl Kernel for Avx2 {
         unsafe { run(self, burst) }
     }
 
-    #[inline]
+    // Rust ignores `inline(never)` on a function with target features, so this wrapper carries it.
+    #[inline(never)]
     fn outlined<T>(self, work: impl FnOnce() -> T) -> T {
-        #[inline(never)]
         #[target_feature(enable = "avx2,bmi1,bmi2,lzcnt,movbe,popcnt")]
         fn outlined<T>(work: impl FnOnce() -> T) -> T {
             work()
@@ -136,9 +136,8 @@ impl Kernel for Avx512 {
         unsafe { run(self, burst) }
     }
 
-    #[inline]
+    #[inline(never)]
     fn outlined<T>(self, work: impl FnOnce() -> T) -> T {
-        #[inline(never)]
         #[target_feature(
             enable = "avx512f,avx512bw,avx512dq,avx512vl,avx2,bmi1,bmi2,lzcnt,movbe,popcnt"
         )]

@@ -121,6 +121,8 @@ pub(super) struct Scratch {
     pub(super) bridge_ports: Pairs,
     /// The flows of frames that leave by a tunnel or a LAG.
     pub(super) flows: [Flow; BURST],
+    /// Whether an encapsulated frame needs a UDP checksum.
+    pub(super) needs_checksum: [bool; BURST],
     /// The tag to push, in wire order, for frames that get one tag.
     pub(super) tags: [u64; BURST],
     /// The TX metadata of rewritten frames. `egress_ifs` holds their egress interfaces.
@@ -152,6 +154,7 @@ impl Scratch {
             found: [0; BURST],
             bridge_ports: Pairs([[0; BURST]; 2]),
             flows: [Flow::default(); BURST],
+            needs_checksum: [false; BURST],
             tags: [0; BURST],
             tx_metas: [TxMeta::default(); BURST],
             egress_ifs: [InterfaceId(0); BURST],

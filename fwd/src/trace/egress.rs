@@ -51,7 +51,7 @@ impl EgressTrace<'_, '_> {
         if self.mark.is_flooded() && self.now >= lag.floods_until(to) {
             return dropped(DropReason::TrunkStandby);
         }
-        let hash = || flow_of(&HeapFrame::new(self.frame), self.rx_meta.pop()).hash;
+        let hash = || flow_of(&HeapFrame::new(self.frame), self.rx_meta.pop()).hash();
         let lag_member = lag.select_member(to, hash);
         lag_member.map_or_else(|| dropped(DropReason::TxLinkDown), |to| self.local(&to))
     }

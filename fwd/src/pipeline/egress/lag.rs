@@ -21,7 +21,7 @@ fn select_member<F: Frame>(
     {
         return Err(DropReason::TrunkStandby);
     }
-    let hash = || out.flow.get_or_insert_with(|| flow_of(frame, out.rx_meta.pop())).hash;
+    let hash = || out.flow.get_or_insert_with(|| flow_of(frame, out.rx_meta.pop())).hash();
     lag.select_member(out.to, hash).ok_or(DropReason::TxLinkDown)
 }
 

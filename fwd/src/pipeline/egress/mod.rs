@@ -101,7 +101,7 @@ pub(super) struct Outgoing<'i> {
     pub(super) ingress: &'i Ingress,
     /// The flow hash, if already computed.
     pub(super) flow: Option<Flow>,
-    /// The sum of the frame from its `EtherType` on, if already computed for a UDP checksum.
+    /// The sum of the frame inside a tunnel, if already computed for a UDP checksum.
     pub(super) payload_sum: Option<u64>,
     pub(super) delivery: Delivery,
 }

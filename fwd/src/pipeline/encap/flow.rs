@@ -9,44 +9,64 @@ use wire::inner::{self, FlowHash, InnerIp, PROTOCOL_TCP, protocol_bits};
 use wire::ip::PROTOCOL_UDP;
 
 use super::headers::padded_len;
-use crate::frame::{BURST, Frame};
+use crate::frame::Frame;
+use crate::mac::Kernel;
 use crate::pipeline::lanes::Lanes;
+use crate::pipeline::scratch::Scratch;
 
 /// Maximum leading bytes that the flow hash can depend on: MACs, two tags, the longest IPv4 header and the ports. MPLS
 /// labels end sooner.
 const LONGEST_HEADERS: usize = HEADER_LEN + MAX_TAGS * TAG_LEN + 60 + 4;
 
 /// By IP protocol, the mask of the ports in the hash. A load is cheaper than two comparisons.
-static PORT_MASKS: [u64; 256] = {
+const PORT_MASKS: &[u64; 256] = &{
     let mut masks = [0; 256];
     masks[PROTOCOL_TCP as usize] = u64::MAX;
     masks[PROTOCOL_UDP as usize] = u64::MAX;
     masks
 };
 
-/// The flow hash and traffic class of an inner frame.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Flow {
-    /// Equals [`inner::flow_hash`].
-    pub(crate) hash: u16,
-    /// DSCP and ECN of the IP packet; 0 for non-IP frames.
-    pub(crate) class: u8,
-}
+/// The flow hash and traffic class of an inner frame: `hash:16 | 0:16 | class:8 | kind:24`. The lower half is one load
+/// from an IPv4 frame, whose kind is its `EtherType` and first byte.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Flow(u64);
 
 impl Flow {
+    #[inline(always)]
+    pub(super) const fn new(hash: u16, class: u8) -> Self {
+        Self((hash as u64) << 48 | (class as u64) << 24)
+    }
+
+    /// Equals [`inner::flow_hash`].
+    #[inline(always)]
+    pub(crate) const fn hash(self) -> u16 {
+        (self.0 >> 48) as u16
+    }
+
+    /// DSCP and ECN of the IP packet; 0 for non-IP frames.
+    #[inline(always)]
+    pub(super) const fn class(self) -> u8 {
+        (self.0 >> 24 & 0xff) as u8
+    }
+
+    /// Whether the frame was rightly [taken for IPv4](Self::assuming_ipv4).
+    #[inline(always)]
+    const fn is_plain_ipv4(self) -> bool {
+        self.0 & 0xff_ffff == u64::from_le_bytes([0x08, 0x00, 0x45, 0, 0, 0, 0, 0])
+    }
+
     /// Returns the flow of a frame as it will be after popping `pop` bytes of tags and padding.
     #[inline(always)]
     pub(crate) fn of(frame: &[u8], pop: usize) -> Self {
         match Self::assuming_ipv4(frame, pop) {
-            Some((flow, start)) if is_plain_ipv4(start) => flow,
+            Some(flow) if flow.is_plain_ipv4() => flow,
             _ => Self::of_other(frame, pop),
         }
     }
 
-    /// Hashes a frame as IPv4 without options, and also returns the word that [says whether it is](is_plain_ipv4).
-    /// Returns `None` if the frame is too short to hold both ports. No branch depends on the contents.
+    /// Hashes a frame as IPv4 without options, whatever its type. Returns `None` if it is too short to hold both ports.
     #[inline(always)]
-    fn assuming_ipv4(frame: &[u8], pop: usize) -> Option<(Self, u32)> {
+    fn assuming_ipv4(frame: &[u8], pop: usize) -> Option<Self> {
         let head = frame.get(..pop + HEADER_LEN + 24)?;
         let (addresses, rest) = head.split_first_chunk::<ADDRESSES_LEN>()?;
         let start = u32::from_le_bytes(*rest.get(pop..)?.first_chunk()?);
@@ -58,7 +78,7 @@ impl Flow {
         let ports = upper_half(*packet.last_chunk()?) & PORT_MASKS[usize::from(packet[9])];
         let ports = select_unpredictable(is_fragment, 0, ports);
         hash.pair(u64::from_be_bytes(*packet[12..].first_chunk()?), ports);
-        Some((Self { hash: hash.finish(), class: start.to_le_bytes()[3] }, start))
+        Some(Self(u64::from(hash.finish()) << 48 | u64::from(start)))
     }
 
     #[inline(always)]
@@ -86,12 +106,12 @@ impl Flow {
                 hash.pair(word(8)?, word(16)?);
                 hash.pair(word(24)?, word(32)?);
                 hash.pair(0, ports);
-                Some(Self { hash: hash.finish(), class: packet[0] << 4 | packet[1] >> 4 })
+                Some(Self::new(hash.finish(), packet[0] << 4 | packet[1] >> 4))
             }
             0x0800 | 0x86dd | 0x8100 | 0x88a8 | 0x8847 | 0x8848 => None,
             other => {
                 hash.pair(first, second | u64::from(other) << 16);
-                Some(Self { hash: hash.finish(), class: 0 })
+                Some(Self::new(hash.finish(), 0))
             }
         }
     }
@@ -108,46 +128,56 @@ impl Flow {
         }
         let headers = headers.get(..len).unwrap_or(&headers);
         let class = InnerIp::of(headers).map_or(0, |ip| ip.dscp << 2 | ip.ecn);
-        Self { hash: inner::flow_hash(headers), class }
+        Self::new(inner::flow_hash(headers), class)
     }
 }
 
-/// Stores the flow of each frame among `lanes`, and passes the frame to `visit`.
+/// Stores the flow and the length of each frame among `lanes`, as they are after popping tags. All must pop the same.
+/// `touch` gets each frame's bytes.
 ///
 /// Every frame is first hashed as IPv4, and the others are then hashed again. With IPv4 and IPv6 interleaved, a branch
 /// on the type would be mispredicted for every second frame.
 #[inline(always)]
-pub(in crate::pipeline) fn hash_flows<F: Frame>(
+pub(in crate::pipeline) fn hash_flows<K: Kernel, F: Frame>(
+    kernel: K,
     frames: &mut [F],
-    (lanes, pop): (Lanes, usize),
-    flows: &mut [Flow; BURST],
-    mut visit: impl FnMut(usize, &F),
+    scratch: &mut Scratch,
+    lanes: Lanes,
+    touch: impl Fn(&[u8]),
 ) {
-    let mut starts = [0; BURST];
-    lanes.retain_with(
-        frames,
+    let Some(first) = lanes.first() else { return };
+    kernel.outlined(
         #[inline(always)]
-        |index, frame| {
-            let hashed = Flow::assuming_ipv4(frame.bytes(), pop);
-            visit(index, frame);
-            if let Some(hashed) = hashed {
-                (flows[index], starts[index]) = hashed;
-            }
-            true
+        || {
+            let pop = scratch.rx_metas[first].pop();
+            lanes.retain_with(
+                frames,
+                #[inline(always)]
+                |index, frame| {
+                    let bytes = frame.bytes();
+                    touch(bytes);
+                    scratch.lens[index] = bytes.len().wrapping_sub(pop) as u64;
+                    scratch.flows[index] = Flow::assuming_ipv4(bytes, pop).unwrap_or_default();
+                    true
+                },
+            );
         },
     );
-    let others = lanes & Lanes::select(frames.len(), |index| !is_plain_ipv4(starts[index]));
-    for index in others.indices() {
-        if let Some(frame) = frames.get(index) {
-            flows[index] = Flow::of_other(frame.bytes(), pop);
-        }
+    let others = lanes & Lanes::select(frames.len(), |index| !scratch.flows[index].is_plain_ipv4());
+    if others == Lanes::NONE {
+        return;
     }
-}
-
-/// Whether four bytes from the `EtherType` on, as a little-endian word, begin an IPv4 packet without options.
-#[inline(always)]
-const fn is_plain_ipv4(start: u32) -> bool {
-    start & 0xff_ffff == u32::from_le_bytes([0x08, 0x00, 0x45, 0])
+    kernel.outlined(
+        #[inline(always)]
+        || {
+            let pop = scratch.rx_metas[first].pop();
+            for index in others.indices() {
+                if let Some(frame) = frames.get(index) {
+                    scratch.flows[index] = Flow::of_other(frame.bytes(), pop);
+                }
+            }
+        },
+    );
 }
 
 /// Places four bytes in the upper half of a word, as the hash expects.

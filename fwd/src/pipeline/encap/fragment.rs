@@ -12,7 +12,8 @@ use wire::inner::InnerIp;
 use wire::ip::{IPV4_HEADER_LEN, IPV6_HEADER_LEN};
 use wire::tunnel::Mark;
 
-use super::headers::{Route, padded_len, sum_in_software};
+use super::headers::{Route, padded_len};
+use super::udp_checksum::compute_scalar;
 use super::{clamp_mtu, flow_of};
 use crate::frame::{BURST, Frame, FrameBurst, Io};
 use crate::image::{BridgePortImage, Image, PeerImage};
@@ -84,7 +85,7 @@ impl<'i> Fragmenter<'i> {
         let route = Route::find(self.peer, flow_of(frame, self.pop), 0)?;
         let clamp = clamp_mtu(image, fid, to);
         // A device cannot offload the checksum of a fragmented datagram.
-        let is_done = route.encapsulate(frame, self.pop, (self.vni, mark), clamp, sum_in_software);
+        let is_done = route.encapsulate(frame, self.pop, (self.vni, mark), clamp, compute_scalar);
         is_done.then_some(route.interface).ok_or(DropReason::NoBuffer)
     }
 

@@ -1,23 +1,20 @@
 //! VXLAN and GRE headers. Bursts, flooded copies, fragments and traces all get theirs from [`Route::push_headers`].
 //!
 //! The image holds a header template for every path to a peer. Only the per-frame fields are filled in: next hop MAC,
-//! lengths, flow entropy (UDP source port or flow label, and the path), VNI and mark, copied DSCP and ECN, and
-//! checksums. The `wire` crate defines the format, and tests compare the two.
+//! lengths, flow entropy (UDP source port or flow label, and the path), VNI and mark, copied DSCP and ECN, and the
+//! IPv4 checksum. The `wire` crate defines the format, and tests compare the two.
 #![expect(clippy::inline_always, reason = "compiled for each instruction set and each format")]
 
 use bridge_model::catalog::reason::DropReason;
 use bridge_model::types::InterfaceId;
 use wire::ethernet::{ADDRESSES_LEN, HEADER_LEN, MAX_TAGS, MIN_FRAME_LEN, TAG_LEN};
 use wire::inner::source_port;
-use wire::ip::{IPV4_HEADER_LEN, IPV6_HEADER_LEN};
 use wire::tunnel::{Mark, VXLAN_FLAG_VNI};
 
 use super::flow::Flow;
 use super::mss_clamp::clamp_mss;
-use crate::checksum::{fold, sum};
 use crate::frame::Frame;
 use crate::image::{Format, PathImage, PeerImage};
-use crate::mac::Scalar;
 
 /// Length of the UDP and VXLAN headers.
 const UDP_AND_VXLAN: u16 = 8 + 8;
@@ -38,12 +35,6 @@ pub(super) fn pad<F: Frame>(frame: &mut F, pop: usize) {
     }
 }
 
-/// Sums a payload for [`Route::push_headers`] where speed does not matter and no device may help.
-#[expect(clippy::unnecessary_wraps, reason = "the signature that the caller needs")]
-pub(super) fn sum_in_software(payload: &[u8]) -> Option<u64> {
-    Some(sum(Scalar, payload))
-}
-
 /// The way of one frame to a peer, resolved without modifying the frame.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Route<'p> {
@@ -51,7 +42,7 @@ pub(super) struct Route<'p> {
     pub(super) path: &'p PathImage,
     /// The path's interface, or the member of its LAG.
     pub(super) interface: InterfaceId,
-    /// The next hop's address in the low 48 bits.
+    /// A little-endian word that begins with the next hop's MAC.
     next_hop: u64,
     flow: Flow,
 }
@@ -60,7 +51,7 @@ impl<'p> Route<'p> {
     /// Selects the path and interface for `flow`. `len` is the frame's length after popping tags.
     #[inline(always)]
     pub(super) fn find(peer: &'p PeerImage, flow: Flow, len: usize) -> Result<Self, DropReason> {
-        let first = peer.path_index(flow.hash);
+        let first = peer.path_index(flow.hash());
         let Some(path) = peer.paths.get(first) else { return Err(DropReason::TunnelNoRoute) };
         if len > usize::from(peer.max_frame) {
             return Err(DropReason::MtuExceeded);
@@ -71,12 +62,12 @@ impl<'p> Route<'p> {
             std::hint::cold_path();
             next_usable(&peer.paths, first).ok_or(DropReason::NeighborUnresolved)?
         };
-        let interface = path.egress(flow.hash).ok_or(DropReason::TxLinkDown)?;
+        let interface = path.egress(flow.hash()).ok_or(DropReason::TxLinkDown)?;
         Ok(Self { peer, path, interface, next_hop, flow })
     }
 
-    /// Pads and encapsulates one frame, and clamps its TCP MSS to an MTU of `clamp`. The other arguments and the result
-    /// are those of [`push_headers`](Self::push_headers).
+    /// Pads and encapsulates one frame, and clamps its TCP MSS to an MTU of `clamp`. Calls `put_checksum` if the packet
+    /// needs a UDP checksum. Returns false if there is no headroom.
     #[inline(always)]
     pub(super) fn encapsulate<F: Frame>(
         &self,
@@ -84,74 +75,60 @@ impl<'p> Route<'p> {
         pop: usize,
         key: (u32, Mark),
         clamp: Option<u16>,
-        sum_payload: impl FnOnce(&[u8]) -> Option<u64>,
+        put_checksum: impl FnOnce(&mut F, Format),
     ) -> bool {
         pad(frame, pop);
-        let is_done = self.path.format.specialise(
+        let (format, len) = (self.path.format, frame.pkt_len() - pop);
+        let is_done = format.specialise(
             #[inline(always)]
-            |format| self.push_headers(format, frame, pop, key, sum_payload),
+            |format| self.push_headers(format, frame, (pop, len), || key),
         );
-        if let Some(mtu) = clamp.filter(|_| is_done) {
-            clamp_inner_mss(frame, self.path.format, mtu);
+        if !is_done {
+            return false;
         }
-        is_done
+        if let Some(mtu) = clamp {
+            clamp_inner_mss(frame, format, mtu);
+        }
+        if self.peer.udp_checksum {
+            put_checksum(frame, format);
+        }
+        true
     }
 
-    /// Replaces `pop` bytes of tags with the outer headers. `format` is the path's, as a
-    /// [constant](Format::specialise). Returns false and changes nothing if there is no headroom.
+    /// Replaces `pop` bytes of tags with the outer headers, for a frame that has `len` bytes without those tags. The
+    /// UDP checksum is left 0. Returns false and changes nothing if there is no headroom.
     ///
-    /// If the packet needs a UDP checksum, `sum_payload` gets the frame from its `EtherType` on. It returns the [`sum`]
-    /// of those bytes, or `None` to leave the checksum to the device.
+    /// `format` is the path's, as a [constant](Format::specialise). `key` returns the VNI and mark; it is called last,
+    /// so that they occupy no registers until then.
     #[inline(always)]
     pub(super) fn push_headers<F: Frame>(
         &self,
         format: Format,
         frame: &mut F,
-        pop: usize,
-        (vni, mark): (u32, Mark),
-        sum_payload: impl FnOnce(&[u8]) -> Option<u64>,
+        (pop, len): (usize, usize),
+        key: impl FnOnce() -> (u32, Mark),
     ) -> bool {
-        let (peer, end) = (self.peer, format.header_len());
-        #[expect(clippy::cast_possible_truncation, reason = "no buffer holds 64 KiB")]
-        let inner_len = (frame.pkt_len() - pop) as u16;
+        let end = format.header_len();
         if !frame.prepend(end - pop) {
             return false;
         }
-        let Some((head, payload)) = frame.bytes_mut().split_at_mut_checked(end + ADDRESSES_LEN)
-        else {
-            return true;
-        };
+        let Some(head) = frame.bytes_mut().get_mut(..end + ADDRESSES_LEN) else { return true };
         // Move the MAC addresses over the popped tags.
-        let Some(&addresses) = head.get(end - pop..).and_then(<[u8]>::first_chunk) else {
-            return true;
-        };
-        put::<ADDRESSES_LEN>(head, end, addresses);
-        self.put_ethernet_and_ip(format, head, inner_len);
-        let mark = u32::from(peer.mark(mark).0);
-        if !format.is_vxlan() {
-            put(head, end - 4, (mark << 24 | vni).to_be_bytes());
-            return true;
+        if let Some(&addresses) = head.get(end - pop..).and_then(<[u8]>::first_chunk) {
+            put::<ADDRESSES_LEN>(head, end, addresses);
         }
-        let (port, len, key) =
-            (source_port(self.flow.hash), inner_len.wrapping_add(UDP_AND_VXLAN), vni << 8 | mark);
-        put(head, end - 16, port.to_be_bytes());
-        put(head, end - 12, len.to_be_bytes());
-        put(head, end - 10, [0, 0, VXLAN_FLAG_VNI, 0]);
-        put(head, end - 6, [0, 0]);
+        #[expect(clippy::cast_possible_truncation, reason = "no buffer holds 64 KiB")]
+        let len = len as u16;
+        self.put_ethernet_and_ip(format, head, len);
+        if format.is_vxlan() {
+            put(head, end - 16, source_port(self.flow.hash()).to_be_bytes());
+            put(head, end - 12, len.wrapping_add(UDP_AND_VXLAN).to_be_bytes());
+            put(head, end - 10, [0, 0, VXLAN_FLAG_VNI, 0, 0, 0, 0, 0]);
+        }
+        let (vni, mark) = key();
+        let mark = u32::from(self.peer.mark(mark).0);
+        let key = if format.is_vxlan() { vni << 8 | mark } else { mark << 24 | vni };
         put(head, end - 4, key.to_be_bytes());
-        if !peer.udp_checksum {
-            return true;
-        }
-        if let Some(payload) = sum_payload(payload) {
-            // The length is in the pseudo header too.
-            let headers = u64::from(peer.udp_sum) + u64::from(key) + u64::from(port);
-            let headers = headers + 2 * u64::from(len);
-            put(head, end - 10, udp_checksum(headers, addresses, payload));
-        } else {
-            put(head, end - 10, fold(u64::from(peer.pseudo_sum) + u64::from(len)).to_be_bytes());
-            let ip_len = if format.is_ipv4() { IPV4_HEADER_LEN } else { IPV6_HEADER_LEN };
-            frame.offload_checksum(format.ip_offset(), ip_len);
-        }
         true
     }
 
@@ -159,7 +136,7 @@ impl<'p> Route<'p> {
     #[inline(always)]
     fn put_ethernet_and_ip(&self, format: Format, head: &mut [u8], inner_len: u16) {
         let (ip, range) = (format.ip_offset(), format.template_range());
-        put(head, 0, (self.next_hop << 16).to_be_bytes());
+        put(head, 0, self.next_hop.to_le_bytes());
         if let (Some(template), Some(target)) =
             (self.path.template.get(..range.len()), head.get_mut(range))
         {
@@ -173,8 +150,8 @@ impl<'p> Route<'p> {
             if copied != 0
                 && let Some(byte) = head.get_mut(ip + 1)
             {
-                *byte |= self.flow.class & copied;
-                checksum = add_to_checksum(checksum, (self.flow.class & copied).into());
+                *byte |= self.flow.class() & copied;
+                checksum = add_to_checksum(checksum, (self.flow.class() & copied).into());
             }
             put(head, ip + 2, len.to_be_bytes());
             put(head, ip + 10, checksum.to_be_bytes());
@@ -182,11 +159,11 @@ impl<'p> Route<'p> {
             if copied != 0
                 && let Some([first, second]) = head.get_mut(ip..ip + 2)
             {
-                *first |= (self.flow.class & copied) >> 4;
-                *second |= (self.flow.class & copied) << 4;
+                *first |= (self.flow.class() & copied) >> 4;
+                *second |= (self.flow.class() & copied) << 4;
             }
             // The upper 4 bits of the flow label are 0.
-            put(head, ip + 2, self.flow.hash.to_be_bytes());
+            put(head, ip + 2, self.flow.hash().to_be_bytes());
             put(head, ip + 4, payload_len.to_be_bytes());
         }
     }
@@ -206,8 +183,7 @@ fn next_usable(paths: &[PathImage], first: usize) -> Option<(&PathImage, u64)> {
     }
 }
 
-/// Clamps the TCP MSS of an encapsulated frame. The outer UDP checksum stays correct, because the TCP checksum changes
-/// by the opposite amount.
+/// Clamps the TCP MSS of an encapsulated frame.
 #[inline(always)]
 pub(super) fn clamp_inner_mss<F: Frame>(frame: &mut F, format: Format, mtu: u16) {
     if let Some(inner) = frame.bytes_mut().get_mut(format.header_len()..) {
@@ -228,25 +204,6 @@ fn put<const N: usize>(head: &mut [u8], at: usize, bytes: [u8; N]) {
 fn add_to_checksum(checksum: u16, word: u16) -> u16 {
     let (checksum, borrow) = checksum.overflowing_sub(word);
     checksum.wrapping_sub(borrow.into())
-}
-
-/// Returns the UDP checksum field. `headers` sums big-endian words, and `payload` little-endian ones.
-#[inline(always)]
-fn udp_checksum(headers: u64, addresses: [u8; ADDRESSES_LEN], payload: u64) -> [u8; 2] {
-    let (words, _) = addresses.as_chunks();
-    let addresses: u64 = words.iter().map(|word| u64::from(u32::from_le_bytes(*word))).sum();
-    // In one's complement arithmetic, multiplying by 256 swaps the bytes (RFC 1071 section 2(B)). Inverting before the
-    // fold yields 0xffff instead of 0, which would mean "no checksum".
-    fold(!((headers << 8) + addresses + payload)).to_le_bytes()
-}
-
-/// Completes the UDP checksum of headers that were [written](Route::push_headers) with a payload sum of 0.
-#[inline(always)]
-pub(super) fn add_payload_sum(head: &mut [u8], format: Format, payload: u64) {
-    if let Some(field) = head.get_mut(format.header_len() - 10..).and_then(<[u8]>::first_chunk_mut)
-    {
-        *field = fold(!(u64::from(!u16::from_le_bytes(*field)) + payload)).to_le_bytes();
-    }
 }
 
 /// Returns the layer 3 MTU, in bytes, to report to the sender of a frame for a peer. Tags that the frame keeps reduce

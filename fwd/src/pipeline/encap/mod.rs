@@ -5,6 +5,7 @@ mod flow;
 mod fragment;
 mod headers;
 mod mss_clamp;
+mod udp_checksum;
 
 use bridge_model::catalog::reason::DropReason;
 use bridge_model::types::{Fid, InterfaceId};
@@ -21,7 +22,7 @@ pub(super) use bulk::encap_burst;
 pub(super) use flow::{Flow, hash_flows};
 pub(crate) use fragment::Fragmenter;
 pub(super) use fragment::PACKETS_PER_SECOND;
-use headers::{Route, layer3_mtu, pad, padded_len, sum_in_software};
+use headers::{Route, layer3_mtu, pad, padded_len};
 pub(super) use mss_clamp::clamp_mss;
 
 /// Computes the flow of a single flooded or control plane frame.
@@ -42,7 +43,7 @@ pub(crate) fn encap_for_peer<F: Frame>(
     pad(frame, pop);
     let route = Route::find(peer, flow_of(frame, pop), frame.pkt_len() - pop)?;
     let clamp = clamp_mtu(image, fid, to);
-    let is_done = route.encapsulate(frame, pop, (vni, mark), clamp, sum_in_software);
+    let is_done = route.encapsulate(frame, pop, (vni, mark), clamp, udp_checksum::compute_scalar);
     is_done.then_some(route.interface).ok_or(DropReason::NoBuffer)
 }
 
@@ -125,8 +126,7 @@ impl<F: Frame> Egress<F> {
 
     /// Sends a copy of a frame to a peer. The copy is made only if it can be sent. `out` keeps the frame's flow hash
     /// and sum for the next copy.
-    #[inline(always)]
-    #[expect(clippy::inline_always, reason = "the body of the loop over a flood list")]
+    #[inline(never)]
     pub(super) fn forward_copy_to_tunnel<I: Io<Frame = F>>(
         &mut self,
         io: &mut I,
@@ -189,11 +189,15 @@ impl<F: Frame> Egress<F> {
     ) {
         let Outgoing { image, rx_meta, class, to, ingress, .. } = *out;
         let (key, clamp) = ((to.as_tunnel().1, out.mark()), clamp_mtu(image, class.word.fid(), to));
-        let sum_payload = |payload: &[u8]| {
-            let is_ours = !self.offloads(io, to.port(), route.interface);
-            is_ours.then(|| *out.payload_sum.get_or_insert_with(|| self.isa.run(SumJob(payload))))
+        let put_checksum = |frame: &mut F, format| {
+            if self.offloads(io, to.port(), route.interface) {
+                return udp_checksum::offload(frame, format);
+            }
+            udp_checksum::compute_copy(frame, format, |inner| {
+                *out.payload_sum.get_or_insert_with(|| self.isa.run(SumJob(inner)))
+            });
         };
-        if route.encapsulate(&mut frame, rx_meta.pop(), key, clamp, sum_payload) {
+        if route.encapsulate(&mut frame, rx_meta.pop(), key, clamp, put_checksum) {
             self.queue_for(io, frame, to, route.interface, ingress.now);
         } else {
             self.drop(io, frame, DropReason::NoBuffer, ingress.origin(rx_meta));

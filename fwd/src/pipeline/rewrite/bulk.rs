@@ -154,14 +154,12 @@ fn select_lag_members<K: Kernel, F: Frame>(
         }
         return lanes;
     }
+    hash_flows(kernel, frames, scratch, lanes, |_| {});
     kernel.outlined(
         #[inline(always)]
         move || {
-            let Some(first) = lanes.first() else { return Lanes::NONE };
-            let pop = scratch.rx_metas[first].pop();
-            hash_flows(frames, (lanes, pop), &mut scratch.flows, |_, _| {});
             lanes.retain_with(&mut scratch.egress_ifs[..count], |index, egress_if| {
-                let member = state.select_member(scratch.flows[index].hash);
+                let member = state.select_member(scratch.flows[index].hash());
                 member.map(|member| *egress_if = member).is_some()
             })
         },

@@ -14,6 +14,7 @@ use wire::{ethernet, tunnel};
 use super::*;
 use crate::counters::PortSlot;
 use crate::heap::HeapFrame;
+use crate::pipeline::encap::udp_checksum::compute_scalar;
 use crate::underlay::UnderlayRegistry;
 
 const LINK_MAC: MacAddr = MacAddr::from_u64(0x0200_0000_00fe);
@@ -108,7 +109,7 @@ impl Bench {
         let flow = Flow::of(frame, pop);
         let route = Route::find(&self.image, flow, padded_len(frame.len(), pop))?;
         let mut frame = HeapFrame::new(frame);
-        assert!(route.encapsulate(&mut frame, pop, (vni, Mark::NONE), None, sum_in_software));
+        assert!(route.encapsulate(&mut frame, pop, (vni, Mark::NONE), None, compute_scalar));
         Ok(frame.bytes().to_vec())
     }
 }
@@ -230,8 +231,8 @@ fn ecmp_spreads_flows_and_skips_unresolved_next_hops() {
     table.paths = next_hops.into_iter().map(path).collect();
     let bench = Bench::new(table, None);
     let find = |hash| {
-        let route = Route::find(&bench.image, Flow { hash, class: 0 }, 60)?;
-        Ok(route.next_hop - ROUTER)
+        let route = Route::find(&bench.image, Flow::new(hash, 0), 60)?;
+        Ok((route.next_hop.swap_bytes() >> 16) - ROUTER)
     };
     // Test both sides of each boundary: 65536 / 3 = 21845.3
     for (hash, route) in [(0, 0), (21845, 0), (21846, 1), (43690, 1), (43691, 2), (65535, 2)] {
@@ -301,7 +302,7 @@ fn encap_without_headroom_leaves_the_frame_unchanged() {
     assert!(frame.prepend(64));
     let before = frame.bytes().to_vec();
     let route = Route::find(&bench.image, Flow::of(&before, 0), before.len()).unwrap();
-    assert!(!route.encapsulate(&mut frame, 0, (1, Mark::NONE), None, sum_in_software));
+    assert!(!route.encapsulate(&mut frame, 0, (1, Mark::NONE), None, compute_scalar));
     assert_eq!(frame.bytes(), before);
 }
 
@@ -370,6 +371,7 @@ proptest! {
         let mut frame = [&addresses[..], &headers].concat();
         frame.truncate(len);
         let class = InnerIp::of(&frame).map_or(0, |ip| ip.dscp << 2 | ip.ecn);
-        prop_assert_eq!(Flow::of(&frame, 0), Flow { hash: inner::flow_hash(&frame), class });
+        let flow = Flow::of(&frame, 0);
+        prop_assert_eq!((flow.hash(), flow.class()), (inner::flow_hash(&frame), class));
     }
 }
