@@ -9,7 +9,7 @@ use bridge_model::topology::{Fragmentation, IpFamily, SendsTo, TunnelDscp};
 use bridge_model::types::InterfaceId;
 use wire::checksum;
 use wire::ip::{ETHER_TYPE_IPV4, ETHER_TYPE_IPV6, PROTOCOL_GRE, PROTOCOL_UDP};
-use wire::tunnel::{GRE_ETHERNET, GRE_FLAG_KEY, Mark};
+use wire::tunnel::{GRE_ETHERNET, GRE_FLAG_KEY};
 
 use crate::counters::PortSlot;
 use crate::lag::AtomicLag;
@@ -109,12 +109,7 @@ pub(crate) struct PeerImage {
     pub(crate) slot: PortSlot,
     /// The longest inner frame, in bytes.
     pub(crate) max_frame: u16,
-    /// Mask of the DSCP and ECN bits that are copied from the inner packet.
-    pub(crate) copied_class: u8,
-    /// The outer UDP checksum is computed.
-    pub(crate) udp_checksum: bool,
-    /// Mask applied to the mark: all bits for a host, none for an external VTEP.
-    mark_mask: u8,
+    is_host: bool,
     /// Determines which oversized frames are fragmented. The fields below are read only for oversized frames.
     pub(crate) fragmentation: Fragmentation,
     /// The largest outer packet, in bytes.
@@ -142,6 +137,14 @@ pub(crate) struct PathImage {
     interface: InterfaceId,
     /// The checksum of the template's IPv4 header.
     pub(crate) ip_checksum: u16,
+    /// The peer's [`max_frame`](PeerImage::max_frame). With it and the next three fields, writing headers needs no peer.
+    pub(crate) max_frame: u16,
+    /// Mask of the DSCP and ECN bits that are copied from the inner packet.
+    pub(crate) copied_class: u8,
+    /// Mask applied to the mark: all bits for a host, none for an external VTEP.
+    pub(crate) mark_mask: u8,
+    /// The outer UDP checksum is computed.
+    pub(crate) udp_checksum: bool,
     pub(crate) format: Format,
     /// [Part of the headers](Format::template_range). These fields are zero: IP length and checksum, UDP source port,
     /// flow label, ECN, and a copied DSCP.
@@ -169,18 +172,12 @@ impl PeerImage {
             .iter()
             .map(|path| PathImage::build(peer, path, link(path)?, registry))
             .collect::<Option<_>>()?;
-        let dscp_bits = if peer.dscp == TunnelDscp::Copy { 0xfc } else { 0 };
-        let copied_class = dscp_bits | if peer.ecn { 3 } else { 0 };
-        let udp_checksum =
-            matches!(peer.encapsulation, Encapsulation::Vxlan { checksum: true, .. });
         Some(Self {
             paths,
             state: registry.peer(&peer.name),
             slot,
             max_frame: peer.max_frame(),
-            copied_class,
-            mark_mask: if peer.is_host { u8::MAX } else { 0 },
-            udp_checksum,
+            is_host: peer.is_host,
             fragmentation: peer.fragmentation,
             mtu: peer.mtu,
             overhead: peer.overhead(),
@@ -192,19 +189,19 @@ impl PeerImage {
 
     /// Whether the peer is a host. Unlike external VTEPs, hosts mark the frames that they flood.
     pub(crate) const fn is_host(&self) -> bool {
-        self.mark_mask != 0
-    }
-
-    /// Returns the mark to send to this peer.
-    #[inline]
-    pub(crate) const fn mark(&self, mark: Mark) -> Mark {
-        Mark(mark.0 & self.mark_mask)
+        self.is_host
     }
 
     /// Returns the index of the path for a flow hash, which is out of range if there is no route.
     #[inline]
     pub(crate) fn path_index(&self, hash: u16) -> usize {
         (usize::from(hash) * self.paths.len()) >> 16
+    }
+
+    /// Whether all flows leave by the same path and interface.
+    #[inline]
+    pub(crate) fn has_one_route(&self) -> bool {
+        matches!(&*self.paths, [path] if path.lag.is_none())
     }
 
     #[inline]
@@ -237,9 +234,9 @@ impl PathImage {
             Encapsulation::Vxlan { .. } => PROTOCOL_UDP,
             Encapsulation::Gre => PROTOCOL_GRE,
         };
-        let dscp = match peer.dscp {
-            TunnelDscp::Fixed(dscp) => dscp & 0x3f,
-            TunnelDscp::Copy => 0,
+        let (dscp, copied_dscp) = match peer.dscp {
+            TunnelDscp::Fixed(dscp) => (dscp & 0x3f, 0),
+            TunnelDscp::Copy => (0, 0xfc),
         };
         let ip_at;
         match (peer.local, peer.remote) {
@@ -281,6 +278,10 @@ impl PathImage {
             next_hop: registry.next_hop((link.interface, link.vlan, path.next_hop)).path(peer),
             format,
             ip_checksum,
+            max_frame: peer.max_frame(),
+            copied_class: copied_dscp | if peer.ecn { 3 } else { 0 },
+            mark_mask: if peer.is_host { u8::MAX } else { 0 },
+            udp_checksum: matches!(peer.encapsulation, Encapsulation::Vxlan { checksum: true, .. }),
             lag,
         })
     }

@@ -1,8 +1,8 @@
 //! Stage 5 in bulk: encapsulation of known unicast frames, for any mix of peers, paths and tunnel settings.
 //!
-//! One loop hashes the flows. A second finds each frame's route and writes its headers. It is compiled for each header
-//! format, so that offsets are constants, and runs once for each format that the burst needs. MSS clamping and UDP
-//! checksums follow in loops of their own, since one loop for everything would run out of registers.
+//! Each step is a loop of its own, since one loop for everything would run out of registers: hash the flows, find the
+//! routes, write the headers, clamp the MSS, and compute UDP checksums. The header loop is compiled for each format, so
+//! that offsets are constants, and runs once for each format that the burst needs.
 #![expect(clippy::inline_always, reason = "compiled for each instruction set and each format")]
 
 use bridge_model::types::InterfaceId;
@@ -13,15 +13,18 @@ use super::headers::{Route, clamp_inner_mss, pad};
 use super::udp_checksum;
 use crate::checksum::{prefetch, sum};
 use crate::counters::{PortSlot, TxMeta};
-use crate::frame::Frame;
-use crate::image::{BridgePortImage, Format, Image, PeerImage};
+use crate::frame::{BURST, Frame};
+use crate::image::{BridgePortImage, Format, Image, PathImage, PeerImage};
 use crate::isa::prefetch_header_room;
 use crate::mac::Kernel;
-use crate::pipeline::lanes::Lanes;
+use crate::pipeline::lanes::{Lanes, all_equal, fill, for_lanes};
 use crate::pipeline::scratch::Scratch;
 
 /// Frames up to this length, in bytes, are not prefetched for their checksum: the first cache line is present.
 const SHORT_FRAME: u64 = 128;
+
+/// The path and [next hop](Route::next_hop) of each frame.
+type Paths<'p> = [(&'p PathImage, u64); BURST];
 
 /// Encapsulates the frames of `lanes`, which must agree in popped tags and MSS clamping. Returns those that are ready
 /// to send. `offloads` is [`Egress::offloads`](super::Egress::offloads).
@@ -36,36 +39,56 @@ pub(in crate::pipeline) fn encap_burst<K: Kernel, F: Frame>(
     lanes: Lanes,
     offloads: impl Fn(PortSlot, InterfaceId) -> bool + Copy,
 ) -> Lanes {
-    hash_flows(kernel, frames, scratch, lanes, prefetch_header_room);
+    hash_flows(
+        kernel,
+        frames,
+        scratch,
+        lanes,
+        #[inline(always)]
+        |scratch, index, (bytes, pop)| {
+            scratch.lens[index] = bytes.len().wrapping_sub(pop) as u64;
+            prefetch_header_room(bytes);
+        },
+    );
     let short = Lanes::select(frames.len(), |index| scratch.lens[index] < MIN_FRAME_LEN as u64);
     if lanes & short != Lanes::NONE {
         pad_each(frames, scratch, lanes & short);
     }
-    let (mut ready, mut untried, mut tried_formats) = (Lanes::NONE, lanes, 0_u8);
-    while let Some(index) = untried.pop() {
-        let Some(route) = find_route(&image.peers, scratch, index) else { continue };
-        let format = route.path.format;
-        if tried_formats & 1 << format as u8 != 0 {
-            continue;
-        }
-        tried_formats |= 1 << format as u8;
-        let (peers, waiting) = (&*image.peers, lanes - ready);
-        let (done, unsummed) = kernel.outlined(
+    let (peers, count) = (&*image.peers, frames.len());
+    let first = lanes.indices().find_map(|index| find_route(peers, scratch, index));
+    let Some((peer, route)) = first else { return Lanes::NONE };
+    let mut paths = [(route.path, route.next_hop); BURST];
+    let is_one_peer =
+        lanes == Lanes::all(count) && all_equal(&scratch.egress_ifs, count, |id| id.0);
+    let mut waiting = if is_one_peer && peer.has_one_route() {
+        fill(&mut scratch.egress_ifs, count, route.interface);
+        fill(&mut scratch.needs_checksum, count, route.path.udp_checksum);
+        lanes
+    } else {
+        find_routes(peers, scratch, &mut paths, (lanes, count))
+    };
+    let mut ready = Lanes::NONE;
+    while let Some(first) = waiting.first() {
+        let format = paths[first].0.format;
+        let done = kernel.outlined(
             #[inline(always)]
             || {
                 format.specialise(
                     #[inline(always)]
-                    |format| encap_as(format, peers, frames, scratch, waiting),
+                    |format| encap_as(format, &paths, frames, scratch, waiting),
                 )
             },
         );
-        if scratch.bridge_port(index).image().push.clamps() {
+        store_tx_metas(scratch, format, (done, count));
+        if scratch.bridge_port(first).image().push.clamps() {
             clamp_each(image, format, frames, scratch, done);
         }
-        if unsummed != Lanes::NONE {
+        if scratch.needs_checksum.iter().fold(false, |any, needs| any | needs) {
+            let unsummed = done & Lanes::select(count, |index| scratch.needs_checksum[index]);
             checksum_each(kernel, format, frames, scratch, unsummed, offloads);
         }
-        (ready, untried) = (ready | done, untried - done);
+        ready = ready | done;
+        waiting = (waiting - done).retain(|index| paths[index].0.format != format);
     }
     ready
 }
@@ -88,39 +111,60 @@ fn inner_len(scratch: &Scratch, index: usize) -> usize {
     usize::try_from(scratch.lens[index]).unwrap_or(usize::MAX)
 }
 
+/// Returns the peer and route of the frame at `index`, whatever its length.
 #[inline(always)]
-fn find_route<'p>(peers: &'p [PeerImage], scratch: &Scratch, index: usize) -> Option<Route<'p>> {
+fn find_route<'p>(
+    peers: &'p [PeerImage],
+    scratch: &Scratch,
+    index: usize,
+) -> Option<(&'p PeerImage, Route<'p>)> {
     let peer = peers.get(BridgePortImage::peer_index(scratch.egress_ifs[index]))?;
-    Route::find(peer, scratch.flows[index], inner_len(scratch, index)).ok()
+    Some((peer, Route::find(peer, scratch.flows[index], 0).ok()?))
 }
 
-/// Encapsulates the frames that have a route with this format. Returns them, and those that still need a UDP checksum.
+/// Stores the route of each frame, and returns the frames that have one. The loop is short, so that the cache misses of
+/// many peers overlap.
+#[inline(never)]
+fn find_routes<'p>(
+    peers: &'p [PeerImage],
+    scratch: &mut Scratch,
+    paths: &mut Paths<'p>,
+    (lanes, count): (Lanes, usize),
+) -> Lanes {
+    lanes.retain_with(
+        &mut paths[..count.min(BURST)],
+        #[inline(always)]
+        |index, path| {
+            let Some((_, route)) = find_route(peers, scratch, index) else { return false };
+            *path = (route.path, route.next_hop);
+            scratch.egress_ifs[index] = route.interface;
+            scratch.needs_checksum[index] = route.path.udp_checksum;
+            true
+        },
+    )
+}
+
+/// Encapsulates the frames that fit a path with this format, and returns them.
 #[inline(always)]
 fn encap_as<F: Frame>(
     format: Format,
-    peers: &[PeerImage],
+    paths: &Paths<'_>,
     frames: &mut [F],
-    scratch: &mut Scratch,
+    scratch: &Scratch,
     lanes: Lanes,
-) -> (Lanes, Lanes) {
-    let Some(first) = lanes.first() else { return (Lanes::NONE, Lanes::NONE) };
+) -> Lanes {
+    let Some(first) = lanes.first() else { return Lanes::NONE };
     let pop = scratch.rx_metas[first].pop();
-    let done = lanes.retain_with(
+    lanes.retain_with(
         frames,
         #[inline(always)]
         |index, frame| {
-            let route = find_route(peers, scratch, index);
-            let Some(route) = route.filter(|route| route.path.format == format) else {
+            let ((path, next_hop), len) = (paths[index], inner_len(scratch, index));
+            if path.format != format || len > usize::from(path.max_frame) {
                 return false;
-            };
-            let len = inner_len(scratch, index);
-            #[expect(clippy::cast_possible_truncation, reason = "within the peer's MTU")]
-            let packet_len = (len + format.header_len()) as u16;
-            scratch.tx_metas[index] =
-                TxMeta::new(scratch.bridge_port(index).tunnel_counters(), packet_len);
-            scratch.egress_ifs[index] = route.interface;
-            scratch.needs_checksum[index] = route.peer.udp_checksum;
-            route.push_headers(
+            }
+            let (interface, flow) = (scratch.egress_ifs[index], scratch.flows[index]);
+            Route { path, interface, next_hop, flow }.push_headers(
                 format,
                 frame,
                 (pop, len),
@@ -131,11 +175,22 @@ fn encap_as<F: Frame>(
                 },
             )
         },
-    );
-    if !scratch.needs_checksum.iter().fold(false, |any, needs| any | needs) {
-        return (done, Lanes::NONE);
+    )
+}
+
+/// Stores the TX metadata of encapsulated frames, in vector code if they are the whole burst.
+#[inline(always)]
+fn store_tx_metas(scratch: &mut Scratch, format: Format, (lanes, count): (Lanes, usize)) {
+    let header_len = format.header_len() as u64;
+    let mut store = |index: usize| {
+        let len = (scratch.lens[index].wrapping_add(header_len) & 0xffff) as u16;
+        scratch.tx_metas[index] = TxMeta::new(scratch.bridge_port(index).tunnel_counters(), len);
+    };
+    if lanes == Lanes::all(count) {
+        for_lanes(count, &mut store);
+    } else {
+        lanes.indices().for_each(store);
     }
-    (done, done & Lanes::select(frames.len(), |index| scratch.needs_checksum[index]))
 }
 
 /// Computes or offloads the UDP checksums of encapsulated frames. A long frame is prefetched while the one before it is
@@ -149,6 +204,9 @@ fn checksum_each<K: Kernel, F: Frame>(
     lanes: Lanes,
     offloads: impl Fn(PortSlot, InterfaceId) -> bool,
 ) {
+    if lanes == Lanes::NONE {
+        return;
+    }
     let lanes = kernel.outlined(
         #[inline(always)]
         || {

@@ -74,7 +74,7 @@ impl Flow {
         let mut hash = FlowHash::new();
         let second = upper_half(*addresses.last_chunk()?) | protocol_bits(0x0800, packet[9]);
         hash.pair(u64::from_be_bytes(*addresses.first_chunk()?), second);
-        let is_fragment = u16::from_ne_bytes([packet[6], packet[7]]) & 0x3fff_u16.to_be() != 0;
+        let is_fragment = u16::from_ne_bytes(*packet[6..].first_chunk()?) & 0x3fff_u16.to_be() != 0;
         let ports = upper_half(*packet.last_chunk()?) & PORT_MASKS[usize::from(packet[9])];
         let ports = select_unpredictable(is_fragment, 0, ports);
         hash.pair(u64::from_be_bytes(*packet[12..].first_chunk()?), ports);
@@ -132,8 +132,8 @@ impl Flow {
     }
 }
 
-/// Stores the flow and the length of each frame among `lanes`, as they are after popping tags. All must pop the same.
-/// `touch` gets each frame's bytes.
+/// Stores the flow of each frame among `lanes`, which must all pop the same tags. After each store, `visit` gets the
+/// lane, the frame's bytes and the number of them to pop.
 ///
 /// Every frame is first hashed as IPv4, and the others are then hashed again. With IPv4 and IPv6 interleaved, a branch
 /// on the type would be mispredicted for every second frame.
@@ -143,24 +143,16 @@ pub(in crate::pipeline) fn hash_flows<K: Kernel, F: Frame>(
     frames: &mut [F],
     scratch: &mut Scratch,
     lanes: Lanes,
-    touch: impl Fn(&[u8]),
+    visit: impl Fn(&mut Scratch, usize, (&[u8], usize)),
 ) {
     let Some(first) = lanes.first() else { return };
     kernel.outlined(
         #[inline(always)]
-        || {
-            let pop = scratch.rx_metas[first].pop();
-            lanes.retain_with(
-                frames,
-                #[inline(always)]
-                |index, frame| {
-                    let bytes = frame.bytes();
-                    touch(bytes);
-                    scratch.lens[index] = bytes.len().wrapping_sub(pop) as u64;
-                    scratch.flows[index] = Flow::assuming_ipv4(bytes, pop).unwrap_or_default();
-                    true
-                },
-            );
+        // Constant offsets leave the registers to the hash.
+        || match scratch.rx_metas[first].pop() {
+            0 => hash_as_ipv4(frames, scratch, (lanes, 0), &visit),
+            TAG_LEN => hash_as_ipv4(frames, scratch, (lanes, TAG_LEN), &visit),
+            _ => hash_as_ipv4(frames, scratch, (lanes, MAX_TAGS * TAG_LEN), &visit),
         },
     );
     let others = lanes & Lanes::select(frames.len(), |index| !scratch.flows[index].is_plain_ipv4());
@@ -174,8 +166,28 @@ pub(in crate::pipeline) fn hash_flows<K: Kernel, F: Frame>(
             for index in others.indices() {
                 if let Some(frame) = frames.get(index) {
                     scratch.flows[index] = Flow::of_other(frame.bytes(), pop);
+                    visit(scratch, index, (frame.bytes(), pop));
                 }
             }
+        },
+    );
+}
+
+#[inline(always)]
+fn hash_as_ipv4<F: Frame>(
+    frames: &mut [F],
+    scratch: &mut Scratch,
+    (lanes, pop): (Lanes, usize),
+    visit: &impl Fn(&mut Scratch, usize, (&[u8], usize)),
+) {
+    lanes.retain_with(
+        frames,
+        #[inline(always)]
+        |index, frame| {
+            let bytes = frame.bytes();
+            scratch.flows[index] = Flow::assuming_ipv4(bytes, pop).unwrap_or_default();
+            visit(scratch, index, (bytes, pop));
+            true
         },
     );
 }

@@ -38,13 +38,12 @@ pub(super) fn pad<F: Frame>(frame: &mut F, pop: usize) {
 /// The way of one frame to a peer, resolved without modifying the frame.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Route<'p> {
-    pub(super) peer: &'p PeerImage,
     pub(super) path: &'p PathImage,
     /// The path's interface, or the member of its LAG.
     pub(super) interface: InterfaceId,
     /// A little-endian word that begins with the next hop's MAC.
-    next_hop: u64,
-    flow: Flow,
+    pub(super) next_hop: u64,
+    pub(super) flow: Flow,
 }
 
 impl<'p> Route<'p> {
@@ -63,7 +62,7 @@ impl<'p> Route<'p> {
             next_usable(&peer.paths, first).ok_or(DropReason::NeighborUnresolved)?
         };
         let interface = path.egress(flow.hash()).ok_or(DropReason::TxLinkDown)?;
-        Ok(Self { peer, path, interface, next_hop, flow })
+        Ok(Self { path, interface, next_hop, flow })
     }
 
     /// Pads and encapsulates one frame, and clamps its TCP MSS to an MTU of `clamp`. Calls `put_checksum` if the packet
@@ -89,7 +88,7 @@ impl<'p> Route<'p> {
         if let Some(mtu) = clamp {
             clamp_inner_mss(frame, format, mtu);
         }
-        if self.peer.udp_checksum {
+        if self.path.udp_checksum {
             put_checksum(frame, format);
         }
         true
@@ -123,10 +122,10 @@ impl<'p> Route<'p> {
         if format.is_vxlan() {
             put(head, end - 16, source_port(self.flow.hash()).to_be_bytes());
             put(head, end - 12, len.wrapping_add(UDP_AND_VXLAN).to_be_bytes());
-            put(head, end - 10, [0, 0, VXLAN_FLAG_VNI, 0, 0, 0, 0, 0]);
+            put(head, end - 10, (u64::from(VXLAN_FLAG_VNI) << 16).to_le_bytes());
         }
         let (vni, mark) = key();
-        let mark = u32::from(self.peer.mark(mark).0);
+        let mark = u32::from(mark.0 & self.path.mark_mask);
         let key = if format.is_vxlan() { vni << 8 | mark } else { mark << 24 | vni };
         put(head, end - 4, key.to_be_bytes());
         true
@@ -143,7 +142,7 @@ impl<'p> Route<'p> {
             target.copy_from_slice(template);
         }
         let payload_len = inner_len.wrapping_add(if format.is_vxlan() { UDP_AND_VXLAN } else { 8 });
-        let copied = self.peer.copied_class;
+        let copied = self.path.copied_class;
         if format.is_ipv4() {
             let len = payload_len.wrapping_add(20);
             let mut checksum = add_to_checksum(self.path.ip_checksum, len);

@@ -154,14 +154,17 @@ fn select_lag_members<K: Kernel, F: Frame>(
         }
         return lanes;
     }
-    hash_flows(kernel, frames, scratch, lanes, |_| {});
-    kernel.outlined(
+    let none = InterfaceId(u16::MAX);
+    hash_flows(
+        kernel,
+        frames,
+        scratch,
+        lanes,
         #[inline(always)]
-        move || {
-            lanes.retain_with(&mut scratch.egress_ifs[..count], |index, egress_if| {
-                let member = state.select_member(scratch.flows[index].hash());
-                member.map(|member| *egress_if = member).is_some()
-            })
+        move |scratch, index, _| {
+            let member = state.select_member(scratch.flows[index].hash());
+            scratch.egress_ifs[index] = member.unwrap_or(none);
         },
-    )
+    );
+    lanes - Lanes::select(count, |index| scratch.egress_ifs[index] == none)
 }
