@@ -26,6 +26,7 @@ use crate::mac::bucket::LANES;
 use crate::mac::store::{Full, Store};
 use crate::mac::table::{Hashed, MacTable, TableError};
 use crate::mac::word::{ALTERNATE, IDENTITY, Word};
+use crate::sync::Ordering;
 
 /// The stage of a growth in progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,6 +56,7 @@ impl MacWriter {
             return Err(TableError::Size { log2 });
         }
         let table = MacTable::new(log2, self.live.table.seed)?;
+        prefault(&table);
         self.growth =
             Some(Growth { store: Store::new(Arc::new(table)), stage: GrowthStage::Copying });
         self.live.cursor = 0;
@@ -132,6 +134,17 @@ impl MacWriter {
             let (fid, _) = self.live.table.restore(key);
             growth.merge_age(key, old, self.ages.epoch(fid, key));
         }
+    }
+}
+
+/// Writes to the pages of an empty table before the copy reads them. A read maps the shared huge zero page, and many
+/// kernels from Linux 5.8 on answer a later write to it with small pages, until `khugepaged` merges them.
+fn prefault(table: &MacTable) {
+    const BUCKETS_PER_HUGE_PAGE: usize = 1 << 15;
+    /// Bounds the learner's stall to zeroing 64 MiB, a table for five million MACs.
+    const MAX_PAGES: usize = 32;
+    for index in (0..table.buckets()).step_by(BUCKETS_PER_HUGE_PAGE).take(MAX_PAGES) {
+        table.bucket(index).slot(1).store(0, Ordering::Relaxed);
     }
 }
 
