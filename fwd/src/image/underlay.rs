@@ -206,7 +206,10 @@ impl UnderlayImage {
             vnis,
             rows,
             has_mss_clamp,
-            columns: Columns { peers: u16::try_from(peers.len()).unwrap_or(u16::MAX), segments },
+            columns: Columns {
+                peers: u16::try_from(table.peers.len()).unwrap_or(u16::MAX),
+                segments,
+            },
             vxlan_ports: vxlan_ports.into(),
             reserved,
             groups,
