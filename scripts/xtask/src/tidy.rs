@@ -16,8 +16,13 @@ const LONGEST_FILE: usize = 600;
 const LONGEST_PROTO_FILE: usize = 700;
 
 /// Path prefixes in which `unsafe` is allowed: the bindings, and the MAC table's vector kernels and memory.
-const UNSAFE_PATHS: &[&str] =
-    &["pmd-config/", "fwd/src/mac/kernel", "fwd/src/mac/memory.rs", "fwd/src/isa.rs"];
+const UNSAFE_PATHS: &[&str] = &[
+    "pmd-config/",
+    "fwd/src/checksum/x86.rs",
+    "fwd/src/mac/kernel",
+    "fwd/src/mac/memory.rs",
+    "fwd/src/isa.rs",
+];
 
 /// Words that mark unfinished work, split so that this file does not find itself.
 const LEFT_OVERS: &[&str] =
