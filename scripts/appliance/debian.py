@@ -10,13 +10,14 @@ from lab.netns import run
 
 from .cache import cached
 
-SUITE = "bookworm"
 MIRROR = os.environ.get("SLUICE_DEBIAN_MIRROR", "http://deb.debian.org/debian")
 DOWNLOAD_SECONDS = 3600
 
+# The tools bring their own libraries, so one release serves every host and every guest.
+_TOOLS_SUITE = "bookworm"
 # QEMU emulates igb from 8.0 on, and Debian 12 has 7.2.
 _BACKPORTS = ("qemu-system-x86", "qemu-system-common", "qemu-system-data", "seabios")
-_PROGRAMS = ("qemu-system-x86", "e2fsprogs")
+_PROGRAMS = ("qemu-system-x86", "e2fsprogs", "zstd")
 # How this host reaches its mirrors.
 _INHERITED = re.compile(r"Acquire::(https?::Proxy\S*|Check-Date|Check-Valid-Until) ")
 
@@ -30,16 +31,15 @@ def apt_options() -> list[str]:
 class _Apt:
     """An apt for which nothing is installed."""
 
-    def __init__(self, root: Path) -> None:
+    def __init__(self, root: Path, *suites: str) -> None:
         self._root = root
         for folder in ("etc/apt/apt.conf.d", "etc/apt/preferences.d", "var/lib/apt/lists/partial", "var/cache/apt"):
             (root / folder).mkdir(parents=True)
         (root / "status").touch()
         (root / "etc/apt/sources.list").write_text("".join(
-            f"deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] {MIRROR} {suite} main\n"
-            for suite in (SUITE, f"{SUITE}-backports")))
+            f"deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] {MIRROR} {suite} main\n" for suite in suites))
         (root / "etc/apt/preferences").write_text(
-            f"Package: {' '.join(_BACKPORTS)}\nPin: release n={SUITE}-backports\nPin-Priority: 900\n")
+            f"Package: {' '.join(_BACKPORTS)}\nPin: release n={_TOOLS_SUITE}-backports\nPin-Priority: 900\n")
         (root / "apt.conf").write_text("\n".join([
             f'Dir "{root}";', f'Dir::State::status "{root}/status";', 'APT::Sandbox::User "root";', *apt_options()]))
         self._run("apt-get", "update", "--error-on=any")
@@ -68,21 +68,13 @@ def _unpack(folder: Path, into: Path) -> None:
 
 @dataclass(frozen=True)
 class Tools:
-    """QEMU, mke2fs and mmdebstrap under `programs`, and Debian's kernel package under `kernel`."""
+    """QEMU, mke2fs, zstd and mmdebstrap."""
 
-    folder: Path
+    programs: Path
 
     @classmethod
     def fetch(cls) -> "Tools":
-        return cls(cached("tools", (SUITE, _BACKPORTS, _PROGRAMS), _fetch))
-
-    @property
-    def programs(self) -> Path:
-        return self.folder / "programs"
-
-    @property
-    def kernel(self) -> Path:
-        return self.folder / "kernel"
+        return cls(cached("tools", (_TOOLS_SUITE, _BACKPORTS, _PROGRAMS), _fetch_tools))
 
     def command(self, program: str) -> list[str]:
         """Runs a program, such as `sbin/mke2fs`, on the libraries that came with it."""
@@ -96,10 +88,37 @@ class Tools:
             env={**os.environ, "MKE2FS_CONFIG": str(self.programs / "etc/mke2fs.conf")}, timeout=DOWNLOAD_SECONDS)
 
 
-def _fetch(folder: Path) -> None:
-    tools = Tools(folder)
+def _fetch_tools(folder: Path) -> None:
     with tempfile.TemporaryDirectory(dir=folder) as state:
-        apt = _Apt(Path(state))
-        apt.unpack_with_dependencies(_PROGRAMS, tools.programs)
-        apt.unpack("mmdebstrap", tools.programs)
-        apt.unpack(apt.first_dependency("linux-image-amd64"), tools.kernel)
+        apt = _Apt(Path(state), _TOOLS_SUITE, f"{_TOOLS_SUITE}-backports")
+        apt.unpack_with_dependencies(_PROGRAMS, folder)
+        apt.unpack("mmdebstrap", folder)
+
+
+@dataclass(frozen=True)
+class Kernel:
+    """The unpacked kernel package of a Debian release."""
+
+    folder: Path
+
+    @classmethod
+    def fetch(cls, suite: str) -> "Kernel":
+        def build(folder: Path) -> None:
+            with tempfile.TemporaryDirectory(dir=folder) as state:
+                apt = _Apt(Path(state), suite)
+                apt.unpack(apt.first_dependency("linux-image-amd64"), folder)
+
+        return cls(cached(f"kernel-{suite}", suite, build))
+
+    @property
+    def modules(self) -> Path:
+        """Under /lib in Debian 12, and under /usr/lib later."""
+        return next(self.folder.glob("**/lib/modules/*"))
+
+    @property
+    def release(self) -> str:
+        return self.modules.name
+
+    @property
+    def bzimage(self) -> Path:
+        return self.folder / f"boot/vmlinuz-{self.release}"
