@@ -13,11 +13,11 @@ from pathlib import Path
 from lab.netns import Lab, LabError
 from lab.report import Report
 
-from . import install, lag, nics, offloads, uio, vhost
+from . import install, lag, nics, numa, offloads, uio, vhost
 from .gateway import Bench
 from .image import Image
 
-PARTS = {"install": install, "nics": nics, "offloads": offloads, "lag": lag, "uio": uio, "vm": vhost}
+PARTS = {"install": install, "nics": nics, "numa": numa, "offloads": offloads, "lag": lag, "uio": uio, "vm": vhost}
 
 
 def main() -> int:
@@ -44,6 +44,7 @@ def main() -> int:
     except LabError as error:
         report.check("QEMU and the VMs' disk can be set up", False, error)
     else:
+        report.line(f"The VMs run Debian {image.suite}.")
         for name in arguments.parts or PARTS:
             _run(report, name, image, packages)
     return int(report.close())

@@ -15,7 +15,7 @@ from .channel import PATIENCE
 from .hardware import Hardware
 from .image import Image
 from .lane import Lane
-from .vm import Vm
+from .vm import Launch, Vm
 
 NODE_FILE = "/etc/sluice/sluice.toml"
 PACKAGE_FOLDER = "/media"
@@ -36,14 +36,14 @@ class Bench:
 class Appliance:
     """A VM that boots Debian with systemd, and has Sluice's packages on a second disk."""
 
-    def __init__(self, bench: Bench, hardware: Hardware) -> None:
+    def __init__(self, bench: Bench, hardware: Hardware, launch: Launch | None = None) -> None:
         self._report = bench.report
         folder, disk = Path(bench.lab.path("packages")), Path(bench.lab.path("packages.img"))
         folder.mkdir()
         for package in bench.packages:
             _uncompress(package, folder)
         bench.image.tools.make_disk(folder, disk, "1G")
-        self.vm = Vm(bench.lab, "gw-a", bench.image, replace(hardware, second_disk=disk))
+        self.vm = Vm(bench.lab, "gw-a", bench.image, replace(hardware, second_disk=disk), launch)
 
     def boot(self) -> None:
         self.vm.wait_booted()

@@ -17,7 +17,10 @@ from .channel import PATIENCE, Channel
 from .hardware import Hardware
 from .image import Image
 
-_KERNEL_LINE = "console=ttyS0 quiet panic=0 mitigations=off no_timer_check cryptomgr.notests nosoftlockup"
+_KERNEL_LINE = ("console=ttyS0 quiet panic=0 mitigations=off no_timer_check cryptomgr.notests nosoftlockup "
+                "init_on_alloc=0 lsm=yama")
+# Without the fast string instructions, which QEMU emulates byte by byte.
+_CPU = "max,la57=off,erms=off,fsrm=off,fsrs=off"
 # A VM's clock counts its instructions, unless it is idle. So a busy host slows the VM down, but trips none of its time-outs.
 _LOG2_NANOSECONDS_PER_INSTRUCTION = 3
 _PATH = "/usr/sbin:/usr/bin"
@@ -43,6 +46,7 @@ class Launch:
     options: Sequence[str] = ()
     # A command that runs QEMU, such as one that changes the user.
     wrapper: Sequence[str] = ()
+    kernel_arguments: str = ""
 
 
 class Vm:
@@ -118,6 +122,10 @@ class Vm:
         self._monitor.call("device_del", {"id": nic})
         self._monitor.wait_event("DEVICE_DELETED", device=nic)
 
+    def register(self, address: int) -> int:
+        """Reads 32 bits at a physical address, such as a NIC's register."""
+        return int(self._monitor.call("human-monitor-command", {"command-line": f"xp /1wx {address:#x}"}).split()[-1], 16)
+
     def trace(self, event: str) -> None:
         """Has QEMU log one of its trace events from now on."""
         self._monitor.call("trace-event-set-state", {"name": event, "enable": True})
@@ -136,20 +144,24 @@ class Vm:
 
     def _command(self, image: Image, launch: Launch) -> list[str]:
         hardware, share = self.hardware, image.tools.programs / "usr/share"
-        kernel_line = f"{_KERNEL_LINE} lab_init={launch.init}" + (" intel_iommu=on iommu=pt" if hardware.has_iommu else "")
+        kernel_line = f"{_KERNEL_LINE} lab_init={launch.init} {launch.kernel_arguments}"
+        if hardware.has_iommu:
+            kernel_line += " intel_iommu=on iommu=pt"
         options = [
             ("-L", share / "qemu"), ("-L", share / "seabios"), ("-display", "none"), ("-serial", "stdio"),
-            ("-accel", "tcg"), ("-machine", "q35,sata=off,smbus=off,i8042=off"), ("-cpu", "max,la57=off"),
-            ("-icount", f"shift={_LOG2_NANOSECONDS_PER_INSTRUCTION}"), ("-smp", hardware.cpus), ("-m", hardware.memory_mib),
+            ("-accel", "tcg"), ("-machine", "q35,sata=off,smbus=off,i8042=off"), ("-cpu", _CPU),
+            ("-icount", f"shift={_LOG2_NANOSECONDS_PER_INSTRUCTION}"),
             ("-kernel", image.kernel), ("-initrd", image.initrd), ("-append", kernel_line),
             # Before every other device, as QEMU demands.
             *([("-device", "intel-iommu,intremap=on,caching-mode=on")] if hardware.has_iommu else []),
+            *hardware.topology(),
             ("-chardev", f"socket,id=monitor,fd={self._monitor.far_end.fileno()}"), ("-mon", "monitor,mode=control"),
-            ("-chardev", f"socket,id=agent,fd={self._agent.far_end.fileno()}"), ("-device", "virtio-serial-pci,max_ports=2"),
+            ("-chardev", f"socket,id=agent,fd={self._agent.far_end.fileno()}"),
+            ("-device", "virtio-serial-pci,bus=pcie.0,max_ports=2"),
             ("-device", "virtserialport,id=agent,chardev=agent,name=org.qemu.guest_agent.0")]
         for number, disk in enumerate(filter(None, (image.disk, hardware.second_disk))):
             options += [("-drive", f"if=none,id=disk{number},format=raw,snapshot=on,file={disk}"),
-                        ("-device", f"virtio-blk-pci,drive=disk{number}")]
+                        ("-device", f"virtio-blk-pci,bus=pcie.0,drive=disk{number}")]
         for nic in hardware.nics:
             options += [("-device", hardware.root_port(nic.name)), ("-netdev", f"{nic.cable.netdev},id=cable-{nic.name}")]
         # QEMU creates devices given as JSON after all others.
