@@ -41,7 +41,7 @@ def _execute(target: Path, suite: str, command: list[str]) -> NoReturn:
     search = f"{os.environ['PATH']}:{cargo_home / 'bin'}"
     tools = [Path(found).absolute() for name in ("cargo-nextest", "cargo-deb") if (found := shutil.which(name, path=search))]
     network = [file for file in (Path("/etc/hosts"), Path("/etc/resolv.conf")) if file.exists()]
-    shared = [Path("/sys"), Path("/dev"), *network, _CHECKOUT, own_target, cargo_home, toolchain, *tools]
+    shared = [Path("/sys"), *network, _CHECKOUT, own_target, cargo_home, toolchain, *tools]
 
     root = SystemRoot(place / "root", shared, start=_CHECKOUT)
     _create_once(root, suite)

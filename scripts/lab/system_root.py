@@ -17,6 +17,7 @@ root=$0 start=$1 && shift
 mount --bind "$root" "$root"
 mount -t proc proc "$root/proc"
 mount -t sysfs -o ro sysfs "$root/sys"
+mount --rbind /dev "$root/dev"
 while [ "$1" != -- ]; do
     if [ -d "$1" ]; then mkdir -p "$root$1"; else mkdir -p "$root${1%/*}" && touch "$root$1"; fi
     mount --rbind "$1" "$root$1"
@@ -58,6 +59,10 @@ class SystemRoot:
                    f"--aptopt={settings}", "--dpkgopt=force-unsafe-io"]
         # An interrupted mmdebstrap would leave its mounts behind.
         run(*_UNSHARE, "mmdebstrap", *options, suite, self.folder, *sources, timeout=_APT_SECONDS)
+        # The root shares this machine's /dev, and installing udev would give /dev/kvm one of the root's group IDs.
+        mask = self.path("/etc/tmpfiles.d/static-nodes-permissions.conf")
+        mask.parent.mkdir(exist_ok=True)
+        mask.symlink_to("/dev/null")
         # Needed behind a proxy that ends TLS. ca-certificates picks them up when it is installed.
         if Path(_LOCAL_AUTHORITIES).is_dir():
             shutil.copytree(_LOCAL_AUTHORITIES, self.path(_LOCAL_AUTHORITIES), dirs_exist_ok=True)
