@@ -72,7 +72,8 @@ class Image:
         suite = _suite(wanted)
         tools, kernel = Tools.fetch(), Kernel.fetch(suite)
         recipe = (wanted, kernel.release, _BOOT_MODULES, _MODULES, _MASKED_UNITS, _BARE_INIT, _INITRD_INIT, _FILES)
-        return cls(tools, suite, cached(f"image-{suite}", recipe, lambda folder: _build(cls(tools, suite, folder), kernel, wanted)))
+        built = cached(f"image-{suite}", recipe, lambda folder: _build(cls(tools, suite, folder), kernel, wanted))
+        return cls(tools, suite, built)
 
     @property
     def kernel(self) -> Path:
