@@ -401,7 +401,7 @@ conditions! {
         effect: "The NIC may drop unicast frames for any MAC but its own, so end hosts behind Sluice cannot be reached. Broadcasts still arrive.",
         remedy: "For a virtual function, run `ip link set PF vf N trust on spoofchk off` on its host and restart sluiced. Otherwise use this NIC only for an underlay link without a LAG.";
     LinkSettingIgnored = "LINK_SETTING_IGNORED", Warning,
-        meaning: "A NIC's link runs at another speed than the node file says, or it is down and the driver ignores `speed` or `autoneg`.",
+        meaning: "A NIC's link runs at another speed than the node file says, or it is down and the driver ignores `speed` or `autoneg`. Or an i40e's link is no longer taken down, because it needs autonegotiation.",
         effect: "The NIC runs without the setting. A link that needs it stays down.",
         remedy: "Run `sluice check --host`, which names the key to change, and set the speed on the switch port.";
     MacTableFull = "MAC_TABLE_FULL", Warning,
