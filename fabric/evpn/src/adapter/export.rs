@@ -82,6 +82,7 @@ impl Adapter {
             if !export.is_followed {
                 export.pending.extend(self.mirror.local_macs());
                 self.changed.devices.extend(self.mirror.vnis());
+                self.changed.devices.extend(&self.vnis);
             }
         }
         export.is_followed = probe.is_ok();
@@ -100,9 +101,9 @@ impl Adapter {
 
     /// Returns the next kernel requests. The notifications that they cause trigger further ones.
     pub(crate) fn requests(&mut self, now: Duration) -> Vec<Request> {
-        if self.site.is_none() {
-            return Vec::new();
-        }
+        let Some(site) = &self.site else { return Vec::new() };
+        // An IPv6 VTEP's devices wait for FRR's version, because an old FRR would advertise a wrong address.
+        let may_set_up = self.export.is_followed || site.vtep.is_ipv4();
         self.retry(now);
         let mut requests = self.anycast_requests();
         if !self.export.is_followed {
@@ -118,9 +119,9 @@ impl Adapter {
                     let macs = self.export.local.get(&vni).into_iter().flatten();
                     self.export.pending.extend(macs.map(|mac| (vni, *mac)));
                 }
-                devices.extend(
-                    steps.into_iter().filter(|step| self.export.is_followed || !step.is_removal()),
-                );
+                devices.extend(steps.into_iter().filter(|step| {
+                    if step.is_removal() { self.export.is_followed } else { may_set_up }
+                }));
             }
         }
         for _ in 0..MAC_BATCH {

@@ -380,6 +380,7 @@ fn ipv6_vtep_is_mirrored_unless_frr_is_too_old() {
     for has_ipv6 in [true, false] {
         let mut rig = Rig::default();
         rig.adapter.event(Event::Site(Site { vtep, own_vtep: vtep, ..site() }));
+        assert_eq!(rig.requests(), [], "FRR has not answered yet");
         rig.adapter.set_ipv6_support(has_ipv6);
         let updates = rig.healthy_for(QUIET + STEP);
         assert_eq!(rig.requests() == create, has_ipv6);
