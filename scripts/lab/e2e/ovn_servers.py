@@ -6,7 +6,7 @@ from pathlib import Path
 
 from ..fabric import Fabric
 from ..gateway import Gateway
-from ..netns import PATIENCE, Lab, wait_until
+from ..netns import PATIENCE, Lab, wait_listening, wait_until
 from ..ovn import OVN_PACKAGES, Programs
 from ..parts import Part
 from ..report import Report
@@ -92,8 +92,11 @@ def _serve(tools: Programs, number: int) -> "subprocess.Popen[bytes]":
         tools.run("ovsdb-tool", "join-cluster", file, "hardware_vtep", raft, f"unix:{folder}/raft0")
     else:
         tools.run("ovsdb-tool", "create-cluster", file, _SCHEMA, raft)
-    return tools.start("ovsdb-server", file, f"--remote=pssl:{6640 + number}:127.0.0.1", f"--remote=p{_socket(folder, number)}",
-                       f"--private-key={folder}/server.key", f"--certificate={folder}/server.pem", f"--ca-cert={folder}/ca.pem")
+    server = tools.start("ovsdb-server", file, f"--remote=pssl:{6640 + number}:127.0.0.1", f"--remote=p{_socket(folder, number)}",
+                         f"--private-key={folder}/server.key", f"--certificate={folder}/server.pem",
+                         f"--ca-cert={folder}/ca.pem")
+    wait_listening(folder / f"db{number}")
+    return server
 
 
 def _socket(folder: Path, number: int) -> str:

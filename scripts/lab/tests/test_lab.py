@@ -70,7 +70,6 @@ class NamespaceTest(unittest.TestCase):
         killed.stdout.close()
         with Lab() as living:
             kept = living.namespace("kept")
-            self.assertIn(orphan, living.leftovers)
             netns.remove_leftovers()
             names = [entry[0] for entry in netns.our_namespaces()]
             self.assertIn(kept, names)

@@ -5,7 +5,7 @@ import time
 import unittest
 
 from lab.management import Management
-from lab.netns import Lab, inside
+from lab.netns import PATIENCE, Lab, inside
 
 PORT = 7400
 
@@ -35,8 +35,8 @@ class ManagementTest(unittest.TestCase):
             return False
 
     def check(self, there, back):
-        self.assertEqual((self.passes("one", "two", 5 if there else 0.2),
-                          self.passes("two", "one", 5 if back else 0.2)), (there, back))
+        self.assertEqual((self.passes("one", "two", PATIENCE if there else 0.2),
+                          self.passes("two", "one", PATIENCE if back else 0.2)), (there, back))
 
     def test_a_host_is_cut_off_both_ways_or_one_way_and_healed(self):
         self.check(True, True)

@@ -8,7 +8,7 @@ import unittest
 
 from lab import numbered
 from lab.capture import Port
-from lab.netns import Lab, run, wait_until
+from lab.netns import PATIENCE, Lab, run, wait_until
 from lab.tally import Place, Tally, Way
 
 
@@ -23,7 +23,7 @@ class TallyTest(unittest.TestCase):
             "there": Way((self.space, "near"), 100, "far"),
             "back": Way((self.space, "far"), None, "near")},
             {"near": Place(self.space, "near"), "far": Place(self.space, "far", 100)}, 1000)
-        self.assertTrue(self.streams.wait_flow(0.2, 10))
+        self.assertTrue(self.streams.wait_flow(0.2, PATIENCE))
 
     def test_a_plain_cable_loses_and_doubles_nothing(self):
         self.streams.stop()
@@ -37,7 +37,7 @@ class TallyTest(unittest.TestCase):
         self.addCleanup(port.close)
         port.send(numbered.frame(0, 7, 100))
         port.send(numbered.frame(1, 8, 100))
-        self.assertTrue(self.streams.wait_flow(0.2, 10, self.streams.mark()))
+        self.assertTrue(self.streams.wait_flow(0.2, PATIENCE, self.streams.mark()))
         self.assertEqual(self.streams.outcome("there").doubled, {"far": 1})
         self.assertEqual(self.streams.outcome("back").returned, {"far": 1})
         self.assertEqual([(stray.fault, stray.number) for stray in self.streams.strays], [("duplicated", 7), ("misdelivered", 8)])
@@ -46,7 +46,7 @@ class TallyTest(unittest.TestCase):
         port = Port(self.space, "near")
         self.addCleanup(port.close)
         port.send(numbered.frame(0, 7, 200))
-        self.assertTrue(self.streams.wait_flow(0.2, 10, self.streams.mark()))
+        self.assertTrue(self.streams.wait_flow(0.2, PATIENCE, self.streams.mark()))
         self.assertEqual([stray.fault for stray in self.streams.strays], ["in VLAN 200"])
 
     def test_a_cable_without_carrier_is_a_gap_of_that_length(self):
@@ -55,7 +55,7 @@ class TallyTest(unittest.TestCase):
         down = self.streams.mark()
         self.assertTrue(wait_until(lambda: self.streams.mark() >= down + 400, 60))
         run("ip", "-n", self.space, "link", "set", "far", "up")
-        self.assertTrue(self.streams.wait_flow(0.2, 10, self.streams.mark()))
+        self.assertTrue(self.streams.wait_flow(0.2, PATIENCE, self.streams.mark()))
         outcome = self.streams.outcome("there", first)
         self.assertGreater(outcome.lost, 100)
         # A tick is a millisecond, or longer where the sender was held up; it catches up by 20 at most.

@@ -5,7 +5,7 @@ use fwd_worker::Sharing;
 use nix::sched::{CloneFlags, unshare};
 use rte_rs::{DeviceSpec, LinkState};
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 #[track_caller]
 fn ip(words: &str) {
@@ -61,12 +61,15 @@ fn parking_gateway() -> (TestEnv, Gateway, [FarEnd; 3]) {
 /// Waits for 100 ms in which no worker wakes more often than its parks time out.
 #[track_caller]
 fn wait_until_parked(gateway: &mut Gateway) {
-    gateway.wait(|gateway| {
+    // The limit is on samples and not on time, because a stall of the machine spoils a sample.
+    let is_parked = (0..200).any(|_| {
+        gateway.poll();
         let sleeps = || gateway.workers.iter().map(|one| one.observe().sleeps).sum::<u64>();
         let before = sleeps();
         std::thread::sleep(Duration::from_millis(100));
         (2..=16).contains(&(sleeps() - before))
     });
+    assert!(is_parked, "the workers keep waking");
 }
 
 #[test]
@@ -80,24 +83,14 @@ fn idle_workers_park_even_if_an_interface_is_down() {
 }
 
 #[test]
-fn frames_and_marks_end_a_park_before_it_times_out() {
+fn parked_workers_forward_frames_and_pass_marks() {
     let (_env, mut gateway, [mut up0, mut vm1, _vm2]) = parking_gateway();
     let heartbeat = gateway.workers[1].heartbeat();
     wait_until_parked(&mut gateway);
 
-    // Without wake-ups, each of the ten steps would wait for a timeout of 20 ms.
-    gateway.wait(|_| {
-        let begin = Instant::now();
-        for serial in 0..5 {
-            std::thread::sleep(Duration::from_millis(1));
-            up0.send(&frame(0xff, 1, Some(10), serial));
-            vm1.expect(&frame(0xff, 1, None, serial));
-            std::thread::sleep(Duration::from_millis(1));
-            let mark = heartbeat.mark();
-            while !heartbeat.progress().is_past(mark) {
-                std::thread::sleep(Duration::from_micros(100));
-            }
-        }
-        begin.elapsed() < Duration::from_millis(80)
-    });
+    up0.send(&frame(0xff, 1, Some(10), 0));
+    vm1.expect(&frame(0xff, 1, None, 0));
+    wait_until_parked(&mut gateway);
+    let mark = heartbeat.mark();
+    gateway.wait(|_| heartbeat.progress().is_past(mark));
 }

@@ -32,15 +32,15 @@ fn cross_backlog(world: &World, from: &mut Port, to: &mut Port, round: u8) {
         let mut burst: ArrayVec<Mbuf, BURST> =
             chunk.iter().map(|frame| world.pool.frame(frame).unwrap()).collect();
         while !burst.is_empty() {
-            assert!(Instant::now() < deadline, "the ring stays full");
             from.tx.transmit(&mut burst);
+            assert!(burst.is_empty() || Instant::now() < deadline, "the ring stays full");
         }
     }
     let (mut received, mut lookahead) = (Vec::new(), Lookahead::EMPTY);
     while received.len() < sent.len() {
-        assert!(Instant::now() < deadline, "{} frames arrived", received.len());
         let mut burst: ArrayVec<Mbuf, BURST> = ArrayVec::new();
         to.rx.receive(&mut burst);
+        assert!(!burst.is_empty() || Instant::now() < deadline, "{} arrived", received.len());
         to.rx.look_ahead(&mut lookahead);
         (0..=BURST).for_each(|index| lookahead.prefetch(index));
         received.extend(burst.iter().map(|frame| frame.bytes().to_vec()));
