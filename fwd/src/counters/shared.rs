@@ -140,7 +140,7 @@ impl WorkerCounters {
     }
 
     /// Returns all counters as of the end of one worker iteration. Waits at most for a publication in progress (a few
-    /// dozen stores), never for the worker's next iteration.
+    /// thousand stores), never for the worker's next iteration.
     pub fn snapshot(&self) -> Snapshot {
         let mut snapshot = Snapshot::default();
         self.snapshot_into(&mut snapshot);

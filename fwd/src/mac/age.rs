@@ -97,7 +97,7 @@ impl AgeTable {
         AgeEpoch(step)
     }
 
-    /// Reads the clock of `fid`. A domain without a clock stays at step 0.
+    /// Reads the clock of `fid`.
     #[inline]
     pub fn clock(&self, fid: Fid) -> Clock {
         Clock(self.clocks[usize::from(fid.0)].load(Ordering::Relaxed).into())

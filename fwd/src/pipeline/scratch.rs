@@ -98,7 +98,7 @@ const WORDS: usize = 14;
 #[derive(Debug)]
 #[repr(C, align(64))]
 pub(super) struct Scratch {
-    /// Raw header words of the frames; `lens` holds their lengths.
+    /// Raw header words of the frames; `lens` holds their lengths, and in stage 5 the inner lengths of tunnel frames.
     pub(super) words: [[u64; BURST]; WORDS],
     pub(super) lens: [u64; BURST],
     pub(super) selectors: [Selector; BURST],
