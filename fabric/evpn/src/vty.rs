@@ -22,8 +22,9 @@ const INTERVAL: Duration = Duration::from_millis(200);
 const TIMEOUT: Duration = Duration::from_secs(9);
 const MAX_ANSWER_LEN: usize = 16 << 20;
 
-/// The sockets of FRR's other routing daemons. If one runs, the anycast address need not be in BGP.
-const IGP_SOCKETS: [&str; 4] = ["ospfd.vty", "isisd.vty", "fabricd.vty", "ripd.vty"];
+/// The sockets of FRR's other routing daemons, by address family. If one runs, the anycast address need not be in BGP.
+const IGP_SOCKETS_V4: [&str; 4] = ["ospfd.vty", "isisd.vty", "fabricd.vty", "ripd.vty"];
+const IGP_SOCKETS_V6: [&str; 4] = ["ospf6d.vty", "isisd.vty", "fabricd.vty", "ripngd.vty"];
 
 /// The first release of FRR that takes a VXLAN device's IPv6 address as its VTEP.
 const IPV6_VTEP_VERSION: (u32, u32) = (10, 6);
@@ -72,7 +73,9 @@ async fn follow(
         if let Some(address) = unadvertised {
             let family = if address.is_ipv4() { "ipv4" } else { "ipv6" };
             let command = format!("show bgp {family} unicast {address} json\0");
-            if has_own_path(&bgpd.query(command.as_bytes()).await?) || runs_igp(run_dir).await {
+            if has_own_path(&bgpd.query(command.as_bytes()).await?)
+                || runs_igp(run_dir, address).await
+            {
                 unadvertised = None;
             }
         }
@@ -86,9 +89,10 @@ async fn follow(
     }
 }
 
-/// Whether one of FRR's IGP daemons runs. A dead one leaves its socket behind, which refuses connections.
-async fn runs_igp(run_dir: &Path) -> bool {
-    for name in IGP_SOCKETS {
+/// Whether one of FRR's IGP daemons for the family of `address` runs. A dead one leaves its socket behind, which
+/// refuses connections.
+async fn runs_igp(run_dir: &Path, address: IpAddr) -> bool {
+    for name in if address.is_ipv4() { IGP_SOCKETS_V4 } else { IGP_SOCKETS_V6 } {
         let error = UnixStream::connect(run_dir.join(name)).await.err().map(|error| error.kind());
         if !matches!(error, Some(io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused)) {
             return true;
