@@ -11,7 +11,7 @@ use std::time::Duration;
 pub enum Sharing {
     /// The core is dedicated: busy-poll and never sleep.
     Dedicated,
-    /// The core is shared: sleep briefly after a while without frames.
+    /// The core is shared: park between sparse frames if possible, and otherwise sleep briefly.
     Shared,
     /// The core is shared and latency is secondary: between dense frames, sleep this long after every empty iteration.
     Sleeping(Duration),
@@ -53,7 +53,7 @@ fn sleep_time(sleeps: u32) -> Duration {
     MIN_SLEEP.saturating_mul(1 << doubled).min(MAX_SLEEP)
 }
 
-/// What a worker does before its next iteration.
+/// A worker's idle action before its next iteration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Rest {
     Poll,

@@ -104,7 +104,7 @@ pub enum Underlay {
 /// The parameters of a case that every workload takes. Those of tunnels have no effect without a tunnel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, clap::Args)]
 pub struct Variant {
-    /// What the frames carry.
+    /// The frames' payload protocol.
     #[arg(long, default_value = "raw")]
     pub inner: Inner,
     /// Number of VXLAN peers. One is on the link and has 100 VNIs; more are behind a router and share 20 VNIs, with at

@@ -111,7 +111,9 @@ pub(super) fn latency(context: &Context<'_>) -> Figures {
     }
     let all = devices.iter().zip(&results);
     if all.clone().any(|(device, found)| device.part == Role::Gateway && found.is_empty()) {
-        return Err(RowError::Program("no round found a rate without loss for Sluice".to_owned()));
+        return Err(RowError::Program(
+            "no round found a rate without loss for Sluice; repeat on an idle machine".to_owned(),
+        ));
     }
     Ok(all.flat_map(|(device, found)| latency_figures(device, found)).collect())
 }

@@ -25,7 +25,7 @@ pub(super) enum Load {
     Heavy,
 }
 
-/// What the thread has to do besides its timers.
+/// The protocol thread's work other than timers, which decides how long it may sleep.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Duty {
     /// No protocol is configured.

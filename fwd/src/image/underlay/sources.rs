@@ -32,7 +32,7 @@ pub(crate) struct SourceImage {
 
 const _: () = assert!(size_of::<Option<SourceImage>>() == 64, "one cache line");
 
-/// What a frame needs of its peer after the header checks, in one word for vector code: `0:16 | fixed mark:8 | valid
+/// The sending peer's number, counter slot and mark rules, in one word for vector code: `0:16 | fixed mark:8 | valid
 /// bits of a received mark:8 | counter slot:16 | peer number:16`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Sender(pub(crate) u64);

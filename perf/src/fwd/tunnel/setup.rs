@@ -12,9 +12,9 @@ pub(super) const FIRST_VNI: u32 = 10_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Checksums {
     None,
-    /// Those of the peers: the defaults of Linux and of Sluice.
+    /// Only the peers' packets have one, as with the defaults of Linux and Sluice.
     Received,
-    /// Those of the gateway too (`udpChecksum: computed`).
+    /// The gateway's packets have one too (`udpChecksum: computed`).
     Both,
 }
 
