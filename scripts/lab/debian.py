@@ -27,6 +27,8 @@ def _create_once(root: SystemRoot, suite: str) -> None:
     complete.unlink(missing_ok=True)
     run("rm", "-rf", "--one-file-system", root.folder, timeout=600)
     root.create(suite)
+    # For cargo and pip, which download over HTTPS.
+    root.apt("install", "ca-certificates")
     complete.touch()
 
 
