@@ -187,7 +187,8 @@ fn main() -> ExitCode {
 }
 
 fn run(bench: &Bench) -> Result<ExitCode, Failure> {
-    let manifest = Manifest::collect();
+    let sluiced = if let Bench::Peers(given) = bench { Some(&*given.sluiced) } else { None };
+    let manifest = Manifest::collect(sluiced);
     let (points, json) = match bench {
         Bench::Fwd { macs, common } => (forwarding(macs, common)?, &common.json),
         Bench::Tunnel { vlans, macs, common } => (tunnels(vlans, *macs, common)?, &common.json),

@@ -1,6 +1,7 @@
 //! Describes the machine and build on which a benchmark ran.
 
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 
 use serde::{Deserialize, Serialize};
@@ -24,8 +25,11 @@ pub struct Manifest {
     pub free_hugepages: u64,
     /// The source revision, with `-dirty` if the tree had changes; empty if unknown.
     pub revision: String,
-    /// The build profile: `debug` or `release`.
+    /// The build profile of the benchmarks that run in process: `debug`, `demo` or `release`.
     pub profile: String,
+    /// The folder and name of the measured daemon, such as `release/sluiced`; empty if there is none.
+    #[serde(default)]
+    pub sluiced: String,
     /// One-minute load average at the start of the run, since other work distorts the results.
     pub load: String,
 }
@@ -33,9 +37,16 @@ pub struct Manifest {
 const FLAGS: [&str; 8] =
     ["avx2", "bmi2", "avx512f", "avx512bw", "avx512dq", "avx512vl", "avx512_vbmi2", "constant_tsc"];
 
+/// Of the optimised profiles, only `demo` unwinds.
+const PROFILE: &str = match (cfg!(debug_assertions), cfg!(panic = "unwind")) {
+    (true, _) => "debug",
+    (false, true) => "demo",
+    (false, false) => "release",
+};
+
 impl Manifest {
     /// Describes this machine. Fields that cannot be read stay empty.
-    pub fn collect() -> Self {
+    pub fn collect(sluiced: Option<&Path>) -> Self {
         let cpuinfo = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
         let field = |name: &str| {
             let line = cpuinfo.lines().find(|line| line.starts_with(name));
@@ -58,9 +69,16 @@ impl Manifest {
             transparent_hugepages: hugepages.map(|text| chosen(&text)).unwrap_or_default(),
             free_hugepages: free_hugepages().unwrap_or_default(),
             revision: revision().unwrap_or_default(),
-            profile: if cfg!(debug_assertions) { "debug" } else { "release" }.to_owned(),
+            profile: PROFILE.to_owned(),
+            sluiced: sluiced.map(folder_and_name).unwrap_or_default(),
             load: load.split_whitespace().next().unwrap_or_default().to_owned(),
         }
+    }
+
+    /// Whether figures of both runs may stand in one result: they measure the same code on the same kind of processor.
+    pub fn is_comparable(&self, other: &Self) -> bool {
+        (&self.revision, &self.profile, &self.sluiced, &self.cpu_model)
+            == (&other.revision, &other.profile, &other.sluiced, &other.cpu_model)
     }
 
     /// Formats the manifest and the TSC frequency as one line.
@@ -72,15 +90,22 @@ impl Manifest {
             free_hugepages,
             revision,
             profile,
+            sluiced,
             load,
             ..
         } = self;
+        let daemon = if sluiced.is_empty() { String::new() } else { format!(" and {sluiced}") };
         format!(
             "{cpu_model} ({cpus} CPUs, THP {transparent_hugepages}, {free_hugepages} free hugepages), revision {revision}, \
-             {profile} build, load {load}, TSC {:.2} GHz",
+             {profile} build{daemon}, load {load}, TSC {:.2} GHz",
             ticks_per_second / 1e9
         )
     }
+}
+
+fn folder_and_name(program: &Path) -> String {
+    let outer = program.ancestors().nth(2).unwrap_or_else(|| Path::new(""));
+    program.strip_prefix(outer).unwrap_or(program).display().to_string()
 }
 
 fn free_hugepages() -> Option<u64> {
@@ -117,6 +142,14 @@ mod tests {
     fn page_size_is_parsed_from_kib() {
         assert_eq!(page_bytes("Size: 4 kB\nKernelPageSize:       16 kB\n"), 16_384);
         assert_eq!(page_bytes(""), 0);
+    }
+
+    #[test]
+    fn daemon_is_named_by_its_last_folder() {
+        for path in ["/src/target/release/sluiced", "release/sluiced"] {
+            assert_eq!(folder_and_name(Path::new(path)), "release/sluiced");
+        }
+        assert_eq!(folder_and_name(Path::new("sluiced")), "sluiced");
     }
 
     #[test]

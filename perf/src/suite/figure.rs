@@ -202,18 +202,21 @@ pub struct Row {
 
 impl Row {
     /// Records a run of the row. New figures take the place of earlier ones with the same conditions; a row that could
-    /// not run keeps its earlier figures and status.
+    /// not run keeps its earlier figures and status. A row stays failed while it has figures of the run that failed.
     pub(super) fn update(&mut self, status: Status, figures: Vec<Figure>, seconds: f64) {
         if matches!(status, Status::NotRun(_)) && !self.figures.is_empty() {
             return;
         }
         let order: Vec<String> = self.figures.iter().map(|old| old.at.clone()).collect();
         self.figures.retain(|old| figures.iter().all(|new| new.at != old.at));
+        if self.figures.is_empty() || !matches!(self.status, Status::Failed(_)) {
+            self.status = status;
+        }
         self.figures.extend(figures);
         self.figures.sort_by_key(|figure| {
             order.iter().position(|at| *at == figure.at).unwrap_or(usize::MAX)
         });
-        (self.status, self.seconds) = (status, self.seconds + seconds);
+        self.seconds += seconds;
     }
 }
 

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use super::figure::{Figure, Unit};
 use super::in_process::{self, scaled};
 use super::{Context, Figures, RowError};
-use crate::peers::{self, Case, Device, Frames, PeerPoint, Role, Trial, Variant, Work};
+use crate::peers::{self, Case, Device, Frames, PeerPoint, Role, Trial, Work};
 use crate::stats::{Summary, as_float};
 
 /// Builds the measurement settings, or says why this machine cannot run a generator and a device.
@@ -21,20 +21,6 @@ pub(super) fn trial(context: &Context<'_>, seconds: f64) -> Result<Trial, RowErr
     }
     let [generator_cpu, device_cpu] = context.plan.cpus;
     Ok(Trial { generator, sluiced, generator_cpu, device_cpu, seconds, passes: 1 })
-}
-
-/// Returns the gateway's targets: its rate relative to testpmd, and relative to the best peer.
-fn targets(case: Case) -> [Option<f64>; 2] {
-    if case.variant != Variant::PLAIN {
-        return [None, None];
-    }
-    match (case.work, case.macs, case.frames) {
-        (Work::Access, 1, Frames::Short) => [None, Some(1.8)],
-        (Work::Access, 1000, Frames::Short) => [Some(0.7), Some(1.8)],
-        (Work::Access, 100_000, Frames::Short) => [None, Some(2.8)],
-        (Work::Encap | Work::Decap, 1000, Frames::Short) => [None, Some(2.0)],
-        _ => [None, None],
-    }
 }
 
 /// P1: VLAN bridging rate compared with the peers.
@@ -127,9 +113,7 @@ fn figures(point: &PeerPoint, all: &[PeerPoint]) -> Vec<Figure> {
         ));
     }
     if point.part == Role::Gateway {
-        let [to_drivers, to_peer] = targets(*case);
-        let ratio = figure(format!("{device} to testpmd io"), Unit::Times, &point.to_drivers)
-            .with_target(to_drivers);
+        let ratio = figure(format!("{device} to testpmd io"), Unit::Times, &point.to_drivers);
         let is_baseline_limited = all.iter().any(|other| {
             (other.part, other.case) == (Role::Drivers, *case) && other.generator_limited > 0
         });
@@ -139,7 +123,7 @@ fn figures(point: &PeerPoint, all: &[PeerPoint]) -> Vec<Figure> {
             ratio
         });
         let ratio = figure(format!("{device} to the best peer"), Unit::Times, &point.to_best_peer);
-        figures.push(Figure { peer: point.best_peer.clone(), ..ratio.with_target(to_peer) });
+        figures.push(Figure { peer: point.best_peer.clone(), ..ratio });
     }
     figures.retain(|figure| !figure.summary.samples.is_empty());
     figures

@@ -285,7 +285,7 @@ pub fn rows() -> impl Iterator<Item = &'static str> {
 /// Runs the rows of a plan. `progress` is called with a message before each step.
 ///
 /// # Errors
-/// The folder cannot be written to, or has no result to update.
+/// The folder cannot be written to, or has no result of this build to update.
 pub fn run(plan: &Plan, folder: &Path, progress: &dyn Fn(&str)) -> io::Result<RunResult> {
     fs::create_dir_all(folder)?;
     let row = |spec: &Spec| {
@@ -305,12 +305,18 @@ pub fn run(plan: &Plan, folder: &Path, progress: &dyn Fn(&str)) -> io::Result<Ru
         ending: Ending::Unfinished,
         size: plan.size,
         begun: now(),
-        manifest: Manifest::collect(),
+        manifest: Manifest::collect(plan.sluiced.as_deref()),
         ticks_per_second: clock::ticks_per_second(),
         rows: SPECS.iter().map(row).collect(),
     };
     if plan.is_update {
         let earlier: RunResult = serde_json::from_slice(&fs::read(folder.join("result.json"))?)?;
+        if !earlier.manifest.is_comparable(&result.manifest) {
+            return Err(io::Error::other(format!(
+                "its figures are of another build or machine ({}): leave out --update, or name another --folder",
+                earlier.manifest.line(earlier.ticks_per_second)
+            )));
+        }
         for row in earlier.rows {
             if let Some(slot) = result.rows.iter_mut().find(|slot| slot.id == row.id) {
                 *slot = row;

@@ -66,6 +66,31 @@ fn update_replaces_only_the_figures_that_were_measured_again() {
 }
 
 #[test]
+fn failed_row_stays_failed_until_all_its_figures_are_replaced() {
+    let folder = tempfile::tempdir().unwrap();
+    let figure = |at| Figure::new("Sluice", at, Unit::Times, Summary::of(vec![1.0]));
+    let failed = Status::Failed("wrong frames".to_owned());
+    let mut row = run(&plan(&["P1"]), folder.path(), &|_| ()).unwrap().rows.remove(0);
+    row.update(failed.clone(), vec![figure("a"), figure("b")], 1.0);
+    row.update(Status::Measured, vec![figure("a")], 1.0);
+    assert_eq!(row.status, failed);
+    row.update(Status::Measured, vec![figure("a"), figure("b")], 1.0);
+    assert_eq!(row.status, Status::Measured);
+}
+
+#[test]
+fn update_refuses_a_result_of_another_revision_and_leaves_it_unchanged() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut earlier = run(&plan(&["P1"]), folder.path(), &|_| ()).unwrap();
+    earlier.manifest.revision = "older".to_owned();
+    write(&earlier, folder.path()).unwrap();
+    let error =
+        run(&Plan { is_update: true, ..plan(&["P1"]) }, folder.path(), &|_| ()).unwrap_err();
+    assert!(error.to_string().contains("revision older"), "{error}");
+    assert_eq!(read(folder.path()).manifest, earlier.manifest);
+}
+
+#[test]
 fn result_file_is_valid_throughout_a_run() {
     let folder = tempfile::tempdir().unwrap();
     let seen = std::cell::RefCell::new(Vec::new());
