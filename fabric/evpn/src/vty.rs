@@ -173,7 +173,27 @@ pub(crate) fn has_ipv6_vteps(answer: &[u8]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::has_ipv6_vteps;
+    use std::os::unix::net::UnixListener;
+
+    use super::{has_ipv6_vteps, runs_igp};
+
+    #[tokio::test]
+    async fn igp_counts_only_while_it_runs_and_for_its_address_family() {
+        for (socket, families) in [
+            ("ospfd.vty", [true, false]),
+            ("ospf6d.vty", [false, true]),
+            ("isisd.vty", [true, true]),
+            ("bgpd.vty", [false, false]),
+        ] {
+            let folder = tempfile::tempdir().unwrap();
+            let runs =
+                async |address: &str| runs_igp(folder.path(), address.parse().unwrap()).await;
+            let daemon = UnixListener::bind(folder.path().join(socket)).unwrap();
+            assert_eq!([runs("192.0.2.1").await, runs("2001:db8::1").await], families, "{socket}");
+            drop(daemon);
+            assert!(!runs("192.0.2.1").await && !runs("2001:db8::1").await, "{socket}");
+        }
+    }
 
     #[test]
     fn ipv6_vteps_need_frr_10_6() {

@@ -25,14 +25,16 @@ from .pair import FABRIC_MTU, VNI
 PART = Part(weight=Weight.HEAVY, packages=("gobgpd",), command="soak fabric")
 _UNIT = pathlib.Path(__file__).parents[3] / "packaging" / "sluiced.service"
 _VTEP = "10.254.0.1"
+_VTEP_V6 = "fd00:254::1"
 _ANYCAST = "10.254.0.100"
 _LEAVES = ["10.255.20.8", "10.255.20.9"]
 _ESI = "esi ARBITRARY 11:22:33:44:55:66:77:88:99"
 _LOCAL, _SINGLE, _MULTIHOMED = 1, 2, 3
+_ZONE = {"name": "dc", "kind": "vxlan", "hosts": ["gw-a"], "controlPlane": "evpn"}
 _SITE = {
     "hosts": [{"name": "gw-a", "vtep": _VTEP,
                "underlay": [{"interface": "up0", "addresses": f"{_VTEP}/32", "kernel": "tap0"}]}],
-    "tunnelZones": [{"name": "dc", "kind": "vxlan", "hosts": ["gw-a"], "controlPlane": "evpn"}],
+    "tunnelZones": [_ZONE],
     "bridges": [{"name": "web", "vni": VNI, "neighborSuppression": True}],
     "accessPorts": [{"name": "vm", "bridge": "web", "host": "gw-a", "interface": "guest"}],
 }
@@ -215,6 +217,18 @@ class Scene:
         wait_up(self.gateway)
         expect(self.report, "and frames go where they did", lambda: self.sent_to(_SINGLE), _LEAVES[1:])
 
+    def ipv6_vtep(self) -> None:
+        """Debian 12 and 13 have an FRR that would advertise a wrong next hop for it."""
+        def is_refused() -> bool:
+            return "needs FRR 10.6" in self.gateway.said("status")
+        link = {"interface": "up0", "addresses": [f"{_VTEP}/32", f"{_VTEP_V6}/128"], "kernel": "tap0"}
+        host = {"name": "gw-a", "vtep": [_VTEP, _VTEP_V6], "underlay": [link]}
+        self.gateway.apply(json.dumps({**_SITE, "hosts": [host], "tunnelZones": [{**_ZONE, "ipVersion": "ipv6"}]}))
+        expect(self.report, "an IPv6 VTEP with an FRR that lacks them is a condition", is_refused, True)
+        expect(self.report, "and FRR gets no VXLAN device", lambda: self.shell("ip link show type vxlan"), "")
+        self.gateway.cli("set", "tunnelZones/dc", "ipVersion=ipv4")
+        expect(self.report, "the advice cures it", lambda: (is_refused(), self.is_advertised()), (False, True))
+
     def turn_off(self) -> None:
         expect(self.report, "GoBGP still has the local MAC", self.is_advertised, True)
         self.gateway.cli("set", "tunnelZones/dc", "controlPlane=none")
@@ -232,5 +246,6 @@ def run(report: Report) -> None:
             scene.tools()
             scene.restarts()
             scene.overrun()
+            scene.ipv6_vtep()
             scene.anycast()
             scene.turn_off()
