@@ -91,9 +91,13 @@ impl Pair {
 
     /// Returns a pair without resolved next hops or known neighbours.
     fn of(topology: Topology, view: HostView, isa: Isa) -> Self {
+        let oracle = Oracle::new(topology.clone(), view.clone());
+        let mut bench = Bench::new(topology, view, isa);
+        // The oracle has no flap damping.
+        bench.learner.set_max_moves(u32::MAX);
         Self {
-            oracle: Oracle::new(topology.clone(), view.clone()),
-            bench: Bench::new(topology, view, isa),
+            oracle,
+            bench,
             now: Duration::from_millis(1),
             known: BTreeMap::new(),
             installed: Vec::new(),

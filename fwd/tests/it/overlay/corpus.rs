@@ -73,8 +73,6 @@ fn files(folder: &Path, found: &mut Vec<PathBuf>) {
 fn new_pair() -> Pair {
     let topology = site::parse("site.yaml", SITE).unwrap();
     let mut pair = Pair::of(topology, generate::view(), Isa::detect());
-    // Disable flap damping, which the oracle lacks: replaying each frame on every port makes its source MAC flap.
-    pair.bench.learner.set_max_moves(u32::MAX);
     for next_hop in ["192.0.2.2", "10.1.0.9", "2001:db8::2"] {
         pair.resolve(next_hop, Some(MacAddr::from_u64(0x0800_0000_0001)));
     }

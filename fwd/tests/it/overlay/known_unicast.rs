@@ -78,8 +78,7 @@ tunnels: [{{name: far, zone: z, remote: 192.0.2.3, bridges: [b10, b11]}}]
         for (next_hop, number) in PEERS.iter().chain(&ROUTERS).zip(0..) {
             pair.resolve(next_hop, Some(MacAddr::from_u64(ROUTER.to_u64() + number)));
         }
-        // The oracle has no flap damping, and sends all LAG traffic on the first member.
-        pair.bench.learner.set_max_moves(u32::MAX);
+        // The oracle sends all LAG traffic on the first member.
         let (lags, mut distribution) = (pair.bench.learner.live().lags(), Distribution::default());
         distribution.set(&[InterfaceId(0)]);
         lags.lag(&name("bond")).distribute(&distribution);
