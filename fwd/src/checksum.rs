@@ -7,6 +7,8 @@
 #[cfg(all(target_arch = "x86_64", not(loom), not(miri)))]
 mod x86;
 
+use wire::ip::PROTOCOL_UDP;
+
 use crate::mac::{Kernel, Scalar};
 
 /// The part of a [`Kernel`] that sums words. Sealed: other crates cannot name it.
@@ -29,6 +31,13 @@ impl Sum for Scalar {
 #[inline(always)]
 pub(crate) fn sum<K: Kernel>(kernel: K, bytes: &[u8]) -> u64 {
     kernel.sum(bytes)
+}
+
+/// Returns the sum of a UDP pseudo header's protocol and length. Shifting a one's complement sum by a byte swaps its
+/// byte order.
+#[inline(always)]
+pub(crate) const fn protocol_and_length(datagram_len: usize) -> u64 {
+    (datagram_len as u64).wrapping_add(PROTOCOL_UDP as u64) << 8
 }
 
 /// Folds a sum to 16 bits. Only a sum of 0 gives 0.

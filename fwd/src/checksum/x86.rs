@@ -58,11 +58,17 @@ fn sum(bytes: &[u8]) -> u64 {
     // SAFETY: each offset below is that of 32 bytes within the slice, and the load needs no alignment.
     let load = |at: usize| unsafe { _mm256_loadu_si256(bytes.as_ptr().wrapping_add(at).cast()) };
     let tail = _mm256_shuffle_epi8(load(bytes.len() - VECTOR), TAILS[(bytes.len() - 1) % VECTOR]);
-    let (mut sums, mut at) = (_mm256_add_epi32(add_pairs(tail), add_pairs(load(0))), VECTOR);
+    let mut sums = _mm256_add_epi32(add_pairs(tail), add_pairs(load(0)));
+    // The loop takes two vectors at a time. The shortest tunnel packets need only the odd one.
+    if whole & VECTOR == 0 {
+        sums = _mm256_add_epi32(sums, add_pairs(load(whole - VECTOR)));
+    }
+    let mut at = 2 * VECTOR;
     while at < whole {
-        sums = _mm256_add_epi32(sums, add_pairs(load(at)));
-        at += VECTOR;
-        // SAFETY: no instruction. It prevents unrolling, whose set-up costs a short frame more than the loop.
+        let both = _mm256_add_epi32(add_pairs(load(at - VECTOR)), add_pairs(load(at)));
+        sums = _mm256_add_epi32(sums, both);
+        at += 2 * VECTOR;
+        // SAFETY: no instruction. It prevents more unrolling, whose set-up costs a short frame more than the loop.
         unsafe { asm!("", options(nomem, nostack, preserves_flags)) };
     }
     let sums = _mm_add_epi32(_mm256_castsi256_si128(sums), _mm256_extracti128_si256::<1>(sums));

@@ -31,7 +31,8 @@ impl Journal {
     }
 
     /// Appends all `frames`, or returns false if they do not fit. `describe` returns a frame's port and length.
-    #[inline]
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
     pub(super) fn record<T: Copy>(
         &mut self,
         frames: &[T],

@@ -109,13 +109,15 @@ impl CounterWriter {
     }
 
     /// Counts received frames of several ports. `describe` returns a frame's port and length.
-    #[inline]
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
     pub(crate) fn count_rx_each<T: Copy>(
         &mut self,
         frames: &[T],
         describe: impl Fn(T) -> (PortSlot, u64),
     ) {
         if !self.received.record(frames, &describe) {
+            std::hint::cold_path();
             for (slot, len) in frames.iter().copied().map(describe) {
                 self.count_rx(slot, 1, len);
             }

@@ -38,6 +38,7 @@ mod failover;
 mod lanes;
 mod lookup;
 mod parse;
+mod payloads;
 mod police;
 mod rewrite;
 mod scratch;

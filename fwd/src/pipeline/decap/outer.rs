@@ -7,14 +7,15 @@
 
 use wire::ethernet::{HEADER_LEN, TAG_LEN};
 use wire::ip::{IPV4_HEADER_LEN, IPV6_HEADER_LEN, PROTOCOL_GRE, PROTOCOL_UDP, UDP_HEADER_LEN};
-use wire::tunnel::{GRE_HEADER_LEN, VXLAN_FLAG_VNI, VXLAN_HEADER_LEN};
+use wire::tunnel::{GRE_ETHERNET, GRE_FLAG_KEY, GRE_HEADER_LEN, VXLAN_FLAG_VNI, VXLAN_HEADER_LEN};
 
 use crate::checksum;
-use crate::frame::{BURST, Frame};
+use crate::frame::Frame;
 use crate::image::{LinkImage, SourceImage, Sources};
 use crate::mac::Kernel;
 use crate::pipeline::lanes::Lanes;
 use crate::pipeline::parse::{HEAD, load_le64};
+use crate::pipeline::payloads;
 use crate::pipeline::scratch::Scratch;
 
 // The columns of `Scratch::words`. The first four keep the results for a recognised packet.
@@ -33,9 +34,6 @@ const UDP: usize = 8;
 const SLOT: usize = 9;
 /// One word for IPv4, four for IPv6.
 const ADDRESSES: usize = 10;
-
-/// The start of a frame that the driver or the header checks have already brought into the cache.
-const CACHED_LEN: usize = 128;
 
 /// The outer headers of one tunnel format on one underlay link.
 #[derive(Clone, Copy, Debug)]
@@ -82,9 +80,15 @@ impl<const IS_V6: bool, const IS_GRE: bool> Outer<'_, IS_V6, IS_GRE> {
         if summed == Lanes::NONE {
             return lanes;
         }
-        let correct = kernel.outlined(
+        let correct = payloads::retain(
+            kernel,
+            (frames, &scratch.lens),
+            summed,
+            |frame| !frame.is_checksum_verified(),
             #[inline(always)]
-            || Self::verify_checksums(kernel, (frames, &scratch.lens), summed, start),
+            move |frame| {
+                frame.is_checksum_verified() || Self::is_checksum_correct(kernel, frame, start)
+            },
         );
         lanes - (summed - correct)
     }
@@ -207,7 +211,8 @@ impl<const IS_V6: bool, const IS_GRE: bool> Outer<'_, IS_V6, IS_GRE> {
     #[inline(always)]
     const fn tunnel_mismatch(udp: u64, tunnel: u64, payload: u64) -> u64 {
         if IS_GRE {
-            return tunnel & LOW_HALF ^ word([0x20, 0, 0x65, 0x58, 0, 0, 0, 0]);
+            return tunnel & LOW_HALF
+                ^ (be16(GRE_FLAG_KEY as u64) | be16(GRE_ETHERNET as u64) << 16);
         }
         // Port 0 would match the GRE peers.
         let has_no_port = (udp & 0xffff_0000).wrapping_sub(1) >> 63;
@@ -247,37 +252,14 @@ impl<const IS_V6: bool, const IS_GRE: bool> Outer<'_, IS_V6, IS_GRE> {
         )
     }
 
-    /// Returns the frames whose UDP checksum is correct. The next frame's payload is fetched while one is summed.
+    /// Whether the frame's UDP checksum is correct.
     #[inline(always)]
-    fn verify_checksums<K: Kernel, F: Frame>(
-        kernel: K,
-        (frames, lens): (&[F], &[u64; BURST]),
-        lanes: Lanes,
-        ip_start: usize,
-    ) -> Lanes {
-        lanes.retain_among(
-            frames.len(),
-            #[inline(always)]
-            |index| {
-                let Some(frame) = frames.get(index) else { return false };
-                if frame.is_checksum_verified() {
-                    return true;
-                }
-                if lens[(index + 1) % BURST] > CACHED_LEN as u64
-                    && let Some(next) = frames.get(index + 1)
-                {
-                    checksum::prefetch(next.bytes().get(CACHED_LEN..).unwrap_or_default());
-                }
-                // The addresses of the pseudo header directly precede the datagram, so one sum covers both.
-                let Some(bytes) = frame.bytes().get(ip_start + Self::ADDRESSES_AT..) else {
-                    return false;
-                };
-                let datagram = (bytes.len() as u64).wrapping_sub(8 * Self::ADDRESS_WORDS as u64);
-                // Shifting a one's complement sum by a byte swaps its byte order.
-                let pseudo = datagram.wrapping_add(Self::PROTOCOL) << 8;
-                checksum::is_correct(checksum::sum(kernel, bytes).wrapping_add(pseudo))
-            },
-        )
+    fn is_checksum_correct<K: Kernel, F: Frame>(kernel: K, frame: &F, ip_start: usize) -> bool {
+        // The addresses of the pseudo header directly precede the datagram, so one sum covers both.
+        let Some(bytes) = frame.bytes().get(ip_start + Self::ADDRESSES_AT..) else { return false };
+        let datagram_len = bytes.len().wrapping_sub(8 * Self::ADDRESS_WORDS);
+        let pseudo = checksum::protocol_and_length(datagram_len);
+        checksum::is_correct(checksum::sum(kernel, bytes).wrapping_add(pseudo))
     }
 }
 

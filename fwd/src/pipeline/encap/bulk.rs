@@ -11,17 +11,15 @@ use wire::ethernet::MIN_FRAME_LEN;
 use super::flow::hash_flows;
 use super::headers::{Route, clamp_inner_mss, pad};
 use super::udp_checksum;
-use crate::checksum::{prefetch, sum};
+use crate::checksum::sum;
 use crate::counters::{PortSlot, TxMeta};
 use crate::frame::{BURST, Frame};
 use crate::image::{BridgePortImage, Format, Image, PathImage, PeerImage};
 use crate::isa::prefetch_header_room;
 use crate::mac::Kernel;
 use crate::pipeline::lanes::{Lanes, all_equal, fill, for_lanes};
+use crate::pipeline::payloads;
 use crate::pipeline::scratch::Scratch;
-
-/// Frames up to this length, in bytes, are not prefetched for their checksum: the first cache line is present.
-const SHORT_FRAME: u64 = 128;
 
 /// The path and [next hop](Route::next_hop) of each frame.
 type Paths<'p> = [(&'p PathImage, u64); BURST];
@@ -193,8 +191,7 @@ fn store_tx_metas(scratch: &mut Scratch, format: Format, (lanes, count): (Lanes,
     }
 }
 
-/// Computes or offloads the UDP checksums of encapsulated frames. A long frame is prefetched while the one before it is
-/// summed.
+/// Computes or offloads the UDP checksums of encapsulated frames.
 #[inline(always)]
 fn checksum_each<K: Kernel, F: Frame>(
     kernel: K,
@@ -224,27 +221,15 @@ fn checksum_each<K: Kernel, F: Frame>(
             )
         },
     );
-    let mut long = lanes & Lanes::select(frames.len(), |index| scratch.lens[index] > SHORT_FRAME);
-    let short = lanes - long;
-    kernel.outlined(
+    payloads::retain(
+        kernel,
+        (frames, &scratch.lens),
+        lanes,
+        |_| true,
         #[inline(always)]
-        move || {
-            short.retain_with(
-                frames,
-                #[inline(always)]
-                |_, frame| {
-                    compute_checksum(kernel, frame, format);
-                    true
-                },
-            );
-            while let Some(index) = long.pop() {
-                if let Some(next) = long.first().and_then(|next| frames.get(next)) {
-                    prefetch(next.bytes().get(format.header_len()..).unwrap_or_default());
-                }
-                if let Some(frame) = frames.get_mut(index) {
-                    compute_checksum(kernel, frame, format);
-                }
-            }
+        move |frame| {
+            compute_checksum(kernel, frame, format);
+            true
         },
     );
 }

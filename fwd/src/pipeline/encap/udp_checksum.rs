@@ -4,9 +4,7 @@
 //! of the pseudo header.
 #![expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
 
-use wire::ip::PROTOCOL_UDP;
-
-use crate::checksum::{fold, sum};
+use crate::checksum::{fold, protocol_and_length, sum};
 use crate::frame::Frame;
 use crate::image::Format;
 use crate::mac::Scalar;
@@ -15,13 +13,6 @@ use crate::mac::Scalar;
 #[inline(always)]
 const fn offsets(format: Format) -> (usize, usize) {
     (format.ip_offset() + if format.is_ipv4() { 12 } else { 8 }, format.header_len() - 16)
-}
-
-/// Returns the sum of the pseudo header's protocol and length. Multiplying by 256 swaps the bytes of a one's complement
-/// sum (RFC 1071 section 2(B)).
-#[inline(always)]
-fn protocol_and_length(datagram_len: usize) -> u64 {
-    (datagram_len as u64 + u64::from(PROTOCOL_UDP)) << 8
 }
 
 /// Computes the checksum. `sum` gets the packet from its IP addresses on.

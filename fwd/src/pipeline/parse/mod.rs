@@ -168,7 +168,11 @@ pub(super) fn count_received(
     count: usize,
     counters: &mut CounterWriter,
 ) {
-    let port = |rx_meta: RxMeta| rx_meta.port().unwrap_or(interface.port(rx_meta.tagged()).0);
+    // Loaded here, so that the choice between them vectorises.
+    let (tagged, untagged) = (interface.port(true).0, interface.port(false).0);
+    let port = move |rx_meta: RxMeta| {
+        rx_meta.port().unwrap_or(if rx_meta.tagged() { tagged } else { untagged })
+    };
     if all_equal(rx_metas, count, RxMeta::port_key) {
         return counters.count_rx(
             port(rx_metas[0]),
