@@ -12,7 +12,7 @@ use bridge_model::topology::{GatewayBridge, LinkKey, StormControl, TrunkPort};
 use bridge_model::types::{
     IndividualMac, InterfaceId, MacAddr, Name, SegmentId, Tpid, VlanId, VlanTag,
 };
-use wire::ethernet::{ADDRESSES_LEN, has_tag_at};
+use wire::ethernet::{ADDRESSES_LEN, Header, has_tag_at};
 use wire::tunnel::Mark;
 
 use super::Oracle;
@@ -52,6 +52,13 @@ impl Oracle {
         }
     }
 
+    /// Returns the kind of BUM that a frame is, or `None` if it will not be flooded.
+    pub(super) fn flood_kind(&self, arrival: &Arrival, header: &Header) -> Option<Kind> {
+        let is_unknown = header.destination != header.source
+            && self.look_up(arrival, header.destination).is_none();
+        is_unknown.then(|| Kind::of_group(header.destination).unwrap_or(Kind::UnknownUnicast))
+    }
+
     /// Looks up a MAC. For a frame from a trunk, the gateway bridge's table is searched before the bridge's. A group
     /// address is never found.
     fn look_up(&self, arrival: &Arrival, destination: MacAddr) -> Option<BridgePortKey> {
@@ -65,10 +72,6 @@ impl Oracle {
     fn flood(&mut self, arrival: &Arrival, transit: &Transit<'_>) -> Result<Outcome, DropReason> {
         let group = Kind::of_group(transit.header.destination);
         let kind = group.unwrap_or(Kind::UnknownUnicast);
-        if group.is_none() {
-            let at = arrival.port_and_vid();
-            self.storms.admit(self.now, at, &arrival.storm, (Direction::In, kind))?;
-        }
         if let Some(answer) = self.answer(arrival, transit) {
             return Ok(answer);
         }

@@ -60,7 +60,7 @@ use fragment::{Fragments, Reassembled};
 use rate_limit::RateBuckets;
 use rewrite::Transit;
 use site::Site;
-use storm::{Direction, Kind, Storms};
+use storm::{Direction, Storms};
 use suppress::KnownNeighbor;
 use tunnel::Decapsulated;
 use underlay::{Received, Side};
@@ -190,7 +190,7 @@ impl Oracle {
             self.rate_buckets.admit(self.now, limit, Direction::In, &transit)?;
         }
         // 2.6: storm control runs after classification, so that an unclassified frame spends no token.
-        if let Some(kind) = Kind::of_group(header.destination) {
+        if let Some(kind) = self.flood_kind(&arrival, &header) {
             let at = arrival.port_and_vid();
             self.storms.admit(self.now, at, &arrival.storm, (Direction::In, kind))?;
         }

@@ -239,11 +239,13 @@ impl Interpreter {
         }
         if destination.is_group() {
             self.storm(port, u8::from(!destination.is_broadcast()))?;
+        } else if destination != source.get() && self.lookup(ingress.fid, destination).is_none() {
+            self.storm(port, 2)?;
         }
         if !ingress.mark.is_redirected() {
             self.learn(ingress, behind, source)?;
         }
-        self.forward(ingress, port, in_flight)
+        self.forward(ingress, in_flight)
     }
 
     fn reserved(
@@ -378,7 +380,6 @@ impl Interpreter {
     fn forward(
         &mut self,
         ingress: Ingress,
-        port: PortAndVid,
         in_flight: &InFlight<'_>,
     ) -> Result<Outcome, DropReason> {
         let header = &in_flight.header;
@@ -386,9 +387,6 @@ impl Interpreter {
             return Err(DropReason::Hairpin);
         }
         let known = self.lookup(ingress.fid, header.destination);
-        if known.is_none() && !header.destination.is_group() {
-            self.storm(port, 2)?;
-        }
         if known.is_none()
             && let Some(answer) = self.answer(ingress, in_flight)
         {

@@ -101,13 +101,16 @@ fn section_2_6_flood_must_pass_both_port_and_per_vlan_storm_limits() {
 }
 
 #[test]
-fn section_2_6_unknown_unicast_limit_applies_after_learning() {
+fn section_2_6_unknown_unicast_limit_applies_before_learning() {
     let mut w = site("vm1", "stormControl: {unknownUnicast: {framesPerSecond: 1, burst: 1}}");
     check(
         &mut w,
         &[
             ("vm1", frame("A", "X"), "eth1[10] vm2[]"),
             ("vm1", frame("B", "X"), "drop storm_unknown"),
+            ("vm2", frame("C", "B"), "eth1[10] vm1[]"),
+            // The limit does not keep a host from being learned by a frame to a known MAC.
+            ("vm1", frame("B", "C"), "vm2[]"),
             ("vm2", frame("C", "B"), "vm1[]"),
         ],
     );

@@ -109,12 +109,6 @@ impl Lanes {
         if self.0 == 0 { None } else { Some(self.0.trailing_zeros() as usize % BURST) }
     }
 
-    /// Returns the lanes that precede the first lane of `others`.
-    #[inline(always)]
-    pub(super) const fn before(self, others: Self) -> Self {
-        Self(self.0 & others.0.wrapping_sub(1) & !others.0)
-    }
-
     /// Removes and returns the first lane.
     #[inline(always)]
     pub(super) fn pop(&mut self) -> Option<usize> {

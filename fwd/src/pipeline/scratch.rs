@@ -130,8 +130,8 @@ pub(super) struct Scratch {
     pub(super) egress_ifs: [InterfaceId; BURST],
     /// The frames whose number in `found` is 0.
     pub(super) unresolved: Lanes,
-    /// The unicast frames whose `keys` were found to have no entry.
-    pub(super) absent: [Lanes; 2],
+    /// The unicast frames whose destination was found to have no entry.
+    pub(super) unknown: Lanes,
     /// Control frames to remove from the burst, by ascending index.
     pub(super) punted: ArrayVec<(usize, Punted), BURST>,
 }
@@ -159,7 +159,7 @@ impl Scratch {
             tx_metas: [TxMeta::default(); BURST],
             egress_ifs: [InterfaceId(0); BURST],
             unresolved: Lanes::NONE,
-            absent: [Lanes::NONE; 2],
+            unknown: Lanes::NONE,
             punted: ArrayVec::new(),
         }
     }

@@ -77,6 +77,6 @@ fn displaced_entries_are_found_with_and_without_a_storm_of_new_sources() {
         assert_eq!(seen.dropped, [DropReason::StormUnknown; BURST / 4 * 3]);
         assert_eq!(seen.sent.iter().map(|(to, _)| *to).collect::<Vec<_>>(), [B; BURST / 4]);
     });
-    assert_eq!(bench.learner.backlog().taken, events + MACS / 4);
-    assert_eq!(bench.learner.statistics().entries, 2 * MACS + MACS / 4);
+    assert_eq!(bench.learner.backlog().taken, events, "a dropped frame teaches no MAC");
+    assert_eq!(bench.learner.statistics().entries, 2 * MACS);
 }

@@ -10,10 +10,8 @@ use bridge_model::catalog::reason::DropReason;
 use bridge_model::types::{BridgePortId, Fid};
 use rtrb::Producer;
 
-use super::lanes::Lanes;
 use super::parse::Parsed;
 use crate::counters::CounterWriter;
-use crate::frame::BURST;
 use crate::image::{ClassEntry, Image, InterfaceImage};
 use crate::mac::{Hashed, Hit, Kernel, LearnEvent};
 use crate::pins::MoveRequest;
@@ -29,7 +27,7 @@ pub(super) use slow_path::SlowLookup;
 pub(crate) enum Destination {
     /// Forward to the bridge port with this index in the image.
     BridgePort(usize),
-    /// Unknown unicast: flood.
+    /// No usable bridge port is known: flood.
     Unknown,
     Drop(DropReason),
 }
@@ -185,30 +183,6 @@ impl LearnSender {
                 Err(_) => counters.lost().learn_events += 1,
             }
         }
-    }
-
-    /// Reports the unknown sources of several frames, in one ring write if there is room.
-    #[inline(never)]
-    pub(super) fn report_new_burst(
-        &mut self,
-        (fid, bridge_port): (Fid, BridgePortId),
-        (macs, lanes): (&[u64; BURST], Lanes),
-        iteration: u32,
-        counters: &mut CounterWriter,
-    ) {
-        let count = lanes.count() as usize;
-        let macs = lanes.indices().map(|index| macs[index]);
-        let Ok(chunk) = self.ring.write_chunk_uninit(count) else {
-            return macs
-                .for_each(|mac| self.report_new((fid, bridge_port), mac, iteration, counters));
-        };
-        chunk.fill_from_iter(macs.filter_map(|mac| {
-            if self.recent.contains(fid, mac, bridge_port, iteration) {
-                return None;
-            }
-            self.recent.insert(fid, mac, bridge_port, iteration);
-            Some(LearnEvent { mac, fid, bridge_port, moved_from: None })
-        }));
     }
 
     /// Handles a source whose entry is missing or on another bridge port. A move takes effect at once, and a new MAC

@@ -13,7 +13,7 @@ use crate::pipeline::scratch::{Action, DESTINATION, GROUP, SOURCE, Scratch};
 type Homes<'t> = [[HomeBucket<'t>; BURST]; 2];
 
 /// Looks up `count` frames, including those that are already dropped. Fills the columns of `scratch` from `keys` to
-/// `found`, and its sets `unresolved` and `absent`.
+/// `found`, and its sets `unresolved` and `unknown`.
 #[inline(always)]
 pub(super) fn probe_burst<K: Kernel, I: Io>(
     kernel: K,
@@ -36,7 +36,7 @@ pub(super) fn probe_burst<K: Kernel, I: Io>(
         #[inline(always)]
         |index| store_found(&hasher, scratch, index) == 0,
     );
-    scratch.absent = [Lanes::NONE; 2];
+    scratch.unknown = Lanes::NONE;
     if scratch.unresolved != Lanes::NONE {
         kernel.outlined(
             #[inline(always)]
@@ -133,29 +133,35 @@ fn probe_missed<K: Kernel>(
     if unicast & scratch.unresolved == Lanes::NONE {
         return;
     }
-    let mut doubtful = [Lanes::NONE; 2];
-    for side in [SOURCE, DESTINATION] {
+    let (mut doubtful, mut unknown) = ([Lanes::NONE; 2], Lanes::NONE);
+    for side in [DESTINATION, SOURCE] {
         let (keys, candidates) = (&scratch.keys[side], &scratch.candidates[side]);
-        let missed = unicast
+        // A frame to an unknown MAC takes the slow path whatever its source.
+        let missed = (unicast - unknown)
             & Lanes::select(
                 count,
                 #[inline(always)]
                 |index| candidates[index].is_miss(keys[index]),
             );
-        scratch.absent[side] = missed.filter(|index| homes[side][index].has_never_overflowed());
-        doubtful[side] = missed - scratch.absent[side];
+        let absent = missed.filter(|index| homes[side][index].has_never_overflowed());
+        doubtful[side] = missed - absent;
+        if side == DESTINATION {
+            unknown = absent;
+        }
         for index in doubtful[side].indices() {
             table.prefetch_alternate(keys[index]);
         }
     }
-    for side in [SOURCE, DESTINATION] {
+    for side in [DESTINATION, SOURCE] {
         for index in doubtful[side].indices() {
             match table.find_in_both(kernel, scratch.keys[side][index]) {
                 Some(hit) => scratch.candidates[side][index] = Candidate::of(&hit),
-                None => scratch.absent[side].insert(index),
+                None if side == DESTINATION => unknown.insert(index),
+                None => {}
             }
         }
     }
+    scratch.unknown = unknown;
     let (hasher, mut resolved) = (table.hasher(), Lanes::NONE);
     for index in (doubtful[SOURCE] | doubtful[DESTINATION]).indices() {
         if store_found(&hasher, scratch, index) != 0 {

@@ -4,7 +4,7 @@
 use bridge_model::catalog::reason::DropReason;
 
 use super::arp_nd::suppress;
-use super::{Destination, LearnSender, Source, check_source};
+use super::{Destination, LearnSender};
 use crate::frame::{BURST, Frame};
 use crate::image::{Image, InterfaceImage};
 use crate::mac::{Hashed, Kernel};
@@ -72,40 +72,41 @@ impl<'s, F: Frame> SlowLookup<'s, F> {
         known
     }
 
-    /// Runs storm control, the source check and the destination lookup for one frame.
+    /// Runs the destination lookup, storm control and the source check for one frame. Storm control comes before
+    /// learning, so that a flood of new sources fills the MAC table no faster than its limit allows.
     #[inline(always)]
     fn lookup<K: Kernel>(&mut self, kernel: K, scratch: &Scratch, index: usize) -> Action {
-        let is_group = scratch.destination_macs[index] & GROUP != 0;
-        if is_group && let Some(reason) = self.check_storm(scratch, index) {
+        let destination = if scratch.destination_macs[index] & GROUP == 0 {
+            let keys = (scratch.keys[SOURCE][index], scratch.keys[DESTINATION][index]);
+            super::destination(kernel, self.image, &scratch.class(index).entry(), keys)
+        } else {
+            Destination::Unknown
+        };
+        if destination == Destination::Unknown
+            && let Some(reason) = self.check_storm(scratch, index)
+        {
             return Action::drop(reason);
         }
         if let Some(reason) = self.check_source(kernel, scratch, index) {
             return Action::drop(reason);
         }
-        if is_group {
-            return Action::FLOOD;
-        }
-        let keys = (scratch.keys[SOURCE][index], scratch.keys[DESTINATION][index]);
-        match super::destination(kernel, self.image, &scratch.class(index).entry(), keys) {
+        match destination {
             Destination::BridgePort(bridge_port) => Action::send(bridge_port),
             Destination::Drop(reason) => Action::drop(reason),
-            Destination::Unknown => {
-                self.check_storm(scratch, index).map_or(Action::FLOOD, Action::drop)
-            }
+            Destination::Unknown => Action::FLOOD,
         }
     }
 
     /// After storm control dropped frame `first`, drops the `waiting` frames that use the same token bucket, since no
-    /// time passes within a burst. Stops at a frame that needs another bucket or a full lookup. Returns the frames that
-    /// still wait.
+    /// time passes within a burst. They teach no MAC, so they can be refused ahead of earlier frames. Returns the frames
+    /// that still wait.
     #[inline(always)]
     #[expect(clippy::needless_bitwise_bool, reason = "a branch would end the vector code")]
     fn drop_similar(&mut self, scratch: &mut Scratch, first: usize, waiting: Lanes) -> Lanes {
         let (parsed, class, action) =
             (scratch.get(first), scratch.class(first), scratch.actions[first]);
         let is_similar = |next| {
-            scratch.class(next) == class
-                && (parsed.is_group() || scratch.absent[DESTINATION].contains(next))
+            scratch.class(next) == class && (parsed.is_group() || scratch.unknown.contains(next))
         };
         if !waiting.first().is_some_and(is_similar) {
             return waiting;
@@ -122,12 +123,8 @@ impl<'s, F: Frame> SlowLookup<'s, F> {
                     | (other.src == other.dst)
             },
         );
-        let refused = if parsed.is_group() {
-            // Dropped multicast teaches no MAC, so it can be refused ahead of earlier frames.
-            waiting - others
-        } else {
-            self.learn_from_unknown(scratch, &parsed, waiting.before(waiting & others))
-        };
+        let flooded = if parsed.is_group() { waiting } else { waiting & scratch.unknown };
+        let refused = flooded - others;
         refused.assign(&mut scratch.actions, action);
         self.egress.counters.count_storm_drops(
             StormDirection::In,
@@ -136,36 +133,6 @@ impl<'s, F: Frame> SlowLookup<'s, F> {
         );
         self.storm_dropped = self.storm_dropped | refused;
         waiting - refused
-    }
-
-    /// Learns from unknown unicast frames that storm control drops. Takes frames of the same class as `parsed` for as
-    /// long as the destination is unknown and the source is new or unchanged. Reports the new sources, and returns the
-    /// frames taken.
-    #[inline(always)]
-    fn learn_from_unknown(&mut self, scratch: &Scratch, parsed: &Parsed, lanes: Lanes) -> Lanes {
-        // For a source without an entry, the source check does not depend on the MAC, so run it once for all frames.
-        let if_new = check_source(self.image, self.interface, parsed, None);
-        let new = scratch.absent[SOURCE];
-        let mut passing = if matches!(if_new, Source::Drop(_)) { Lanes::NONE } else { new };
-        if lanes - new != Lanes::NONE && !self.may_have_moved {
-            let (entries, fresh) = (&scratch.candidates[SOURCE], &scratch.fresh_entries);
-            passing = passing
-                | Lanes::select(
-                    BURST,
-                    #[inline(always)]
-                    |index| entries[index].is_unchanged(fresh[index]),
-                );
-        }
-        let taken = lanes.before(lanes - (passing & scratch.absent[DESTINATION]));
-        if if_new == Source::New {
-            self.learn.report_new_burst(
-                (parsed.class.word.fid(), parsed.class.word.bridge_port()),
-                (&scratch.source_macs, taken & new),
-                self.image.live.iteration(),
-                &mut self.egress.counters,
-            );
-        }
-        taken
     }
 
     /// Checks a source MAC and refreshes its entry. An active MAC needs a store only once in many seconds.

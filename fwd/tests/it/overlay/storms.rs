@@ -1,5 +1,5 @@
-//! Storms, whose frames are dropped and counted in bulk. Each frame still matches the oracle, new sources are learned,
-//! and a MAC that moves mid-burst is found by the next frame.
+//! Storms, whose frames are dropped and counted in bulk. Each frame still matches the oracle, only frames that pass
+//! teach a MAC, and a MAC that moves mid-burst is found by the next frame.
 
 use std::time::Duration;
 
