@@ -140,7 +140,8 @@ build_old_release() {
     mkdir -p "$folder/source"
     git archive "$commit" | tar -x -C "$folder/source"
     note "building release $release in $folder"
-    (cd "$folder/source" && CARGO_TARGET_DIR=$folder/target \
+    # It shares the dependencies that this tree has built. Its own crates have another version, and stay apart.
+    (cd "$folder/source" && CARGO_BUILD_BUILD_DIR=$SLUICE_TARGET CARGO_TARGET_DIR=$folder/target \
         cargo build --locked --profile "$3" -p daemon -p cli -p cluster --bins 2>&1 | progress >&2)
 }
 
