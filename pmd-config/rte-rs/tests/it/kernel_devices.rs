@@ -4,8 +4,11 @@ use crate::support::{
     Port, TIMEOUT, World, enter_new_netns, frame, frames, ip, ip_fragment, service_tagged,
 };
 use arrayvec::ArrayVec;
-use rte_rs::{BURST, Device, DeviceConfig, DeviceError, DeviceSpec, LinkState, MacSource, Mbuf};
-use std::time::Instant;
+use rte_rs::{
+    BURST, Device, DeviceConfig, DeviceError, DeviceSpec, LinkState, MacSource, Mbuf, Parker,
+    Unparked,
+};
+use std::time::{Duration, Instant};
 
 fn veth(world_mtu: u16) -> (World, DeviceSpec, DeviceSpec) {
     enter_new_netns();
@@ -29,6 +32,29 @@ fn tagged_frames_cross_veth_pair_unchanged() {
     v0.close();
     v1.close();
     assert_eq!(world.pool.available(), world.pool.capacity());
+}
+
+#[test]
+fn frame_ends_a_park() {
+    let (world, v0, v1) = veth(1500);
+    let (mut v0, mut v1) = (world.start(&v0), world.start(&v1));
+    v0.wait_for(LinkState::Up);
+    let (parker, sent) = (Parker::default(), frames(1500));
+    parker.enable().unwrap();
+    let park = |port: &Port, timeout| parker.park(std::iter::once(&port.rx), timeout);
+    assert_eq!(park(&v1, Duration::from_millis(1)), Unparked::Other, "no frame waits");
+
+    let mut burst: ArrayVec<Mbuf, BURST> = world.pool.frame(&sent[0]).into_iter().collect();
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            // The pause makes it likely that the other thread blocks. The outcome is the same if it does not.
+            std::thread::sleep(Duration::from_millis(50));
+            v0.tx.transmit(&mut burst);
+        });
+        // Longer than a test may run, so that a lost wake-up fails it.
+        assert_eq!(park(&v1, Duration::from_secs(3600)), Unparked::Queue);
+    });
+    assert_eq!(account_for(&mut v1, 1), sent[..1]);
 }
 
 #[test]
