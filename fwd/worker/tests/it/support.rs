@@ -29,16 +29,16 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
 /// Capacity of each hand-over ring.
 pub(crate) const HAND_OVER: usize = 512;
 
-/// One trunk and two access ports on one bridge.
+/// One trunk and two access ports on one bridge. Storm control would make outcomes depend on the machine's speed.
 pub(crate) const SITE: &str = "
 hosts: [{name: gw}]
 bridges: [{name: web}]
 gatewayBridges: [{name: g, mode: lease}]
-trunks: [{name: trunk0, gatewayBridge: g, host: gw, interface: up0}]
+trunks: [{name: trunk0, gatewayBridge: g, host: gw, interface: up0, stormControl: unlimited}]
 vlanLinks: [{gatewayBridge: g, vid: 10, bridge: web}]
 accessPorts:
-  - {name: p1, bridge: web, host: gw, interface: vm1}
-  - {name: p2, bridge: web, host: gw, interface: vm2}
+  - {name: p1, bridge: web, host: gw, interface: vm1, stormControl: unlimited}
+  - {name: p2, bridge: web, host: gw, interface: vm2, stormControl: unlimited}
 ";
 pub(crate) const INTERFACES: [&str; 3] = ["up0", "vm1", "vm2"];
 pub(crate) const UP0: InterfaceId = InterfaceId(0);
