@@ -42,7 +42,11 @@ fn frame_ends_a_park() {
     let (parker, sent) = (Parker::default(), frames(1500));
     parker.enable().unwrap();
     let park = |port: &Port, timeout| parker.park(std::iter::once(&port.rx), timeout);
-    assert_eq!(park(&v1, Duration::from_millis(1)), Unparked::Other, "no frame waits");
+    // The error that a socket keeps from a link that was down ends a park too.
+    let deadline = Instant::now() + TIMEOUT;
+    while park(&v1, Duration::from_millis(1)) == Unparked::Queue {
+        assert!(Instant::now() < deadline, "the queue never becomes idle");
+    }
 
     let mut burst: ArrayVec<Mbuf, BURST> = world.pool.frame(&sent[0]).into_iter().collect();
     std::thread::scope(|scope| {
