@@ -75,6 +75,14 @@ class Network:
             return ours == set(members) and theirs == {_MEMBERS[member] for member in members}
         return bool(wait_until(agree, PATIENCE, 0.1))
 
+    def redistribute(self) -> None:
+        """Makes Open vSwitch spread its hash buckets over the members that are enabled now.
+
+        It assigns all buckets at the first frame, which may come before LACP has enabled the second member, and moves
+        them only under load. A new hash basis clears the assignment.
+        """
+        self.switch.vsctl("set", "port", "bond0", "other_config:bond-hash-basis=1")
+
     def set_cable(self, member: str, state: str) -> None:
         execute("ip", "-n", self.switch_space, "link", "set", _MEMBERS[member], state)
 
@@ -176,6 +184,7 @@ def run(report: Report) -> None:
         net = Network(lab)
         net.gateway.start(_SITE)
         report.check("LACP bundles both members", net.wait_members(*_MEMBERS), net.switch.appctl("lacp/show", "bond0"))
+        net.redistribute()
         report.check("servers reach machines through tunnels over IPv4 and IPv6", net.forwards(), net.status())
         report.check("the VTEP answers ping", net.answers_ping(), net.status())
         _spread(report, net)
