@@ -402,8 +402,8 @@ conditions! {
         remedy: "For a virtual function, run `ip link set PF vf N trust on spoofchk off` on its host and restart sluiced. Otherwise use this NIC only for an underlay link without a LAG.";
     LinkSettingIgnored = "LINK_SETTING_IGNORED", Warning,
         meaning: "A NIC's link runs at another speed than the node file says, or it is down and the driver ignores `speed` or `autoneg`. Or an i40e's link is no longer taken down, because it needs autonegotiation.",
-        effect: "The NIC runs without the setting. A link that needs it stays down.",
-        remedy: "Run `sluice check --host`, which names the key to change, and set the speed on the switch port.";
+        effect: "The NIC runs without the setting. A link that needs it stays down. The i40e keeps its carrier when a worker stalls, so the switch goes on sending to it.",
+        remedy: "Run `sluice check --host`, which names the key to change, and set the speed on the switch port. For the i40e, use a link without autonegotiation, or restart sluiced if the switch port was only slow to come up.";
     MacTableFull = "MAC_TABLE_FULL", Warning,
         meaning: "The MAC table is at least 90% full.",
         effect: "The ports with the most MACs stop learning, and frames to unlearned MACs are flooded.",
