@@ -29,7 +29,8 @@ impl Default for OvsdbRemote {
 
 /// Returns the servers, at least one.
 pub(super) fn read(top: &Fields<'_, '_>) -> Option<Vec<OvsdbRemote>> {
-    const HELP: &str = "write a socket such as \"unix:/run/vtep/db.sock\" or \"tcp:10.0.0.1:6640\"";
+    const HELP: &str =
+        r#"write "unix:/run/vtep/db.sock", "tcp:10.0.0.1:6640" or "ssl:10.0.0.1:6640""#;
     let section = top.table("ovsdb")?;
     let files = KEY_FILES.map(|key| section.absolute_path(key, &format!("/etc/sluice/{key}.pem")));
     let files = files.into_iter().flatten().map(|at| at.value).collect::<Vec<_>>().try_into().ok();

@@ -133,7 +133,7 @@ fn ovsdb_remote_is_a_list_of_unix_tcp_or_tls_sockets() {
         ("ssl:10.0.0.1:6640", "needs the keys private_key, certificate and ca_cert"),
         ("udp:10.0.0.1:6640", "is not unix:, tcp: or ssl:"),
     ] {
-        let help = r#"write a socket such as "unix:/run/vtep/db.sock" or "tcp:10.0.0.1:6640""#;
+        let help = r#"write "unix:/run/vtep/db.sock", "tcp:10.0.0.1:6640" or "ssl:10.0.0.1:6640""#;
         refused(&file(remote), &[&format!("1:16 ovsdb.remote: \"{remote}\" {fault}; {help}")]);
     }
 }
