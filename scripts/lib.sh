@@ -135,6 +135,7 @@ build_benchmarks() { build_binaries --bin sluice-perf --bin sluice-loadgen; }
 # Builds a release from the git history into $SLUICE_TARGET/release-RELEASE/target: build_old_release RELEASE COMMIT PROFILE.
 build_old_release() {
     local release=$1 commit=$2 folder=$SLUICE_TARGET/release-$1
+    need_packages git
     git cat-file -e "$commit^{commit}" 2>/dev/null ||
         die "release $release (commit $commit) is not in this checkout: fetch the whole history, or set SLUICE_OLD_RELEASE"
     mkdir -p "$folder/source"
