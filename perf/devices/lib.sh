@@ -81,6 +81,9 @@ tunnels() {
 
 has_hugepages() { awk '/^HugePages_Free:/ { exit $2 == 0 }' /proc/meminfo; }
 
+# DPDK's zero copy needs hugepages. Without them every device copies, so that they stay comparable.
+has_hugepages || ZERO_COPY=no
+
 # DPDK's arguments for memory and buses: hugepages if there are any, as the gateway has it.
 eal() {
     local memory="--legacy-mem --no-huge -m 1024"
@@ -91,10 +94,10 @@ eal() {
     echo "$memory --no-pci --no-telemetry"
 }
 
-# DPDK's arguments for the port NUMBER ROLE SOCKET. Its zero copy needs hugepages, and links that come up together.
+# DPDK's arguments for the port NUMBER ROLE SOCKET. Its zero copy needs links that come up together.
 memif() {
     local rings=bsize=1600,rsize=9
-    if [[ $ZERO_COPY/$PASSES == yes/1 ]] && has_hugepages; then
+    if [[ $ZERO_COPY/$PASSES == yes/1 ]]; then
         rings=zero-copy=yes,rsize=10
     fi
     echo "net_memif$1,id=0,role=$2,$rings,socket=$3,socket-abstract=no"

@@ -231,9 +231,10 @@ const SPECS: [Spec; 20] = [
                  other, and the devices take turns. IMIX goes from 20 VLANs of a trunk into VXLAN and back at once, with \
                  IPv4 and IPv6 inside, MACs and peers in random order, and UDP checksums from the peers. Sluice's trunk is \
                  on an MLAG with leases; the other switches have a plain trunk. testpmd in io mode looks at no frame: it \
-                 is what DPDK's driver costs. Devices use zero copy, except in the case with copies, which is Sluice's \
-                 default. Order and length of every frame are verified, and one batch in eight in full. A rate is the \
-                 median of whole intervals of 100 ms, both directions together. Ratios are between measurements of one round.",
+                 is what DPDK's driver costs. Devices use zero copy, except without hugepages and in the case with \
+                 copies, which is Sluice's default. Order and length of every frame are verified, and one batch in eight \
+                 in full. A rate is the median of whole intervals of 100 ms, both directions together. \
+                 Ratios are between measurements of one round.",
         run: |context| gateway::rates(context, "P15"),
     },
     Spec {
