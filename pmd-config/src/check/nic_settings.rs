@@ -28,8 +28,11 @@ const DPDK_DRIVERS: [(&str, &str); 10] = [
 pub(super) fn refuse_ignored(context: &Context<'_>, findings: &mut Findings) {
     for (interface, address) in nics::named(context) {
         let Some(driver) = dpdk_driver(context.host, address) else { continue };
-        if let Some(ignored) = IgnoredSetting::of(driver, &interface.nic) {
-            findings.fail(subject(interface), format!("{address}: {ignored}"), ignored.remedy());
+        if let Some(ignored) = IgnoredSetting::of(driver, &interface.nic)
+            && let Some(speed) = interface.nic.speed
+        {
+            let text = format!("{address} ({driver}) is set to {speed} Mbit/s, but {ignored}");
+            findings.fail(subject(interface), text, ignored.remedy());
         }
     }
 }

@@ -58,7 +58,7 @@ fn split(mut text: &str) -> Vec<&str> {
 fn parse(text: &str, files: Option<&[PathBuf; 3]>) -> Result<OvsdbRemote, &'static str> {
     let socket = |text: &str| {
         let address = text.parse::<SocketAddr>().ok().filter(|address| address.port() != 0);
-        address.ok_or("has no IP address and port")
+        address.ok_or("needs a numeric IP address and a port")
     };
     match text.split_once(':') {
         Some(("unix", path)) if !path.starts_with('/') => Err("has no absolute path"),

@@ -114,6 +114,7 @@ fn ignored_speed_fails_the_check_but_not_the_daemon() {
 
     let error = check_for_operator(&node, &host).into_plan().unwrap_err().to_string();
 
+    assert!(error.contains("0000:5e:00.1 (mlx5_pci) is set to 25000 Mbit/s, but"), "{error}");
     assert!(error.contains("ignores `speed` and `autoneg`   fix: remove `speed`"), "{error}");
     crate::check::at_start(&node, &host).unwrap();
     crate::check::interface(&node, &host, &node.interfaces[0]).unwrap();
