@@ -8,7 +8,7 @@ from ..parts import Part, Weight
 from .pair import GATEWAYS, REARMED_SECONDS, WITNESS, Pair
 from .redundancy_lease import lead
 
-PART = Part(weight=Weight.HEAVY)
+PART = Part(weight=Weight.HEAVY, packages=("e2fsprogs",))
 STORAGE = {"DISK_LOW", "DISK_FAILING", "STORE_UNAVAILABLE", "MEMBER_STORE_UNAVAILABLE", "STATE_NOT_WRITABLE"}
 
 
