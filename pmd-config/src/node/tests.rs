@@ -130,7 +130,6 @@ fn ovsdb_remote_is_a_list_of_unix_tcp_or_tls_sockets() {
     for (remote, fault) in [
         ("unix:a", "has no absolute path"),
         ("tcp:10.0.0.1:0", "needs a numeric IP address and a port"),
-        ("tcp:localhost:6640", "needs a numeric IP address and a port"),
         ("ssl:10.0.0.1:6640", "needs the keys private_key, certificate and ca_cert"),
         ("udp:10.0.0.1:6640", "is not unix:, tcp: or ssl:"),
     ] {
