@@ -94,7 +94,7 @@ struct Peers {
     #[arg(long, value_name = "PROGRAM")]
     peer: Vec<PathBuf>,
     /// How many turns each device gets.
-    #[arg(long, default_value = "5")]
+    #[arg(long, default_value = "5", value_parser = command::rounds)]
     rounds: NonZeroUsize,
     /// How long each turn sends.
     #[arg(long, default_value_t = 1.5)]

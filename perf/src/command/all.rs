@@ -23,7 +23,7 @@ pub(crate) struct All {
     #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new(suite::cases()))]
     cases: Vec<String>,
     /// How many turns each device gets; by default 5, with --quick 2.
-    #[arg(long)]
+    #[arg(long, value_parser = super::rounds)]
     rounds: Option<NonZeroUsize>,
     /// Keep the figures that the folder has, and replace those that are measured again.
     #[arg(long)]

@@ -15,14 +15,15 @@ pub fn tables(result: &RunResult) -> String {
             "\n## {}: {}\n\n{}\n\n| with | what | median (least, most) | unit | |\n|---|---|---:|---|---|\n",
             row.id, row.question, row.method
         );
-        for figure @ Figure { at, summary, unit, .. } in &row.figures {
+        for figure @ Figure { summary, unit, .. } in &row.figures {
             let mut value = number(summary.median);
             if summary.samples.len() > 1 {
                 let _ = write!(value, " ({}, {})", number(summary.min), number(summary.max));
             }
             let _ = writeln!(
                 text,
-                "| {at} | {} | {value} | {} | {} |",
+                "| {} | {} | {value} | {} | {} |",
+                figure.conditions(),
                 figure.label(),
                 unit.name(),
                 remarks(figure)

@@ -177,7 +177,7 @@ fn targets(text: &mut String, result: &RunResult) {
             "<tr><td><a href=\"#{id}\">{id}</a></td><td>{}, {}</td><td class=\"n\"><b>{}</b> {unit}{bound}</td>\
              <td class=\"n\">{} {}</td><td class=\"{}\">{}</td></tr>",
             pretty(&figure.series),
-            pretty(&figure.at),
+            pretty(&figure.conditions()),
             number(figure.summary.median),
             if figure.unit.more_is_better() { "≥" } else { "≤" },
             number(figure.target.unwrap_or_default()),
@@ -246,7 +246,7 @@ fn table(text: &mut String, figures: &[Figure]) {
             "<tr><td>{}{note}</td><td>{}</td><td class=\"n\">{}</td><td class=\"n\">{}</td><td class=\"n\">{}</td>\
              <td class=\"n\">{}</td><td>{}</td><td>{beside}</td></tr>",
             pretty(&figure.series),
-            pretty(&figure.at),
+            pretty(&figure.conditions()),
             number(summary.median),
             number(summary.min),
             number(summary.max),

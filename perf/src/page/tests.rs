@@ -61,6 +61,15 @@ fn summary_and_headline_lead_with_the_main_row() {
 }
 
 #[test]
+fn tables_name_the_case_of_a_figure() {
+    let named = Figure { case: Some("main".to_owned()), ..figure("Sluice", Unit::Times, 2.0) };
+    let result = result(vec![row("P15", Status::Measured, vec![named])]);
+    for text in [report(&result), tables(&result)] {
+        assert!(text.contains("main: 1 station"), "{text}");
+    }
+}
+
+#[test]
 fn report_is_self_contained_and_escapes_html() {
     let failed = Status::Failed("<script>".to_owned());
     let page = report(&result(vec![

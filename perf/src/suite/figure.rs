@@ -69,6 +69,9 @@ pub struct Figure {
     pub series: String,
     /// The measurement conditions. Figures of different series with the same conditions are shown side by side.
     pub at: String,
+    /// The name by which `--cases` selects these conditions, if they have one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub case: Option<String>,
     pub unit: Unit,
     /// The samples and their summary.
     #[serde(flatten)]
@@ -116,6 +119,7 @@ impl Figure {
         Self {
             series,
             at,
+            case: None,
             unit,
             summary,
             target: None,
@@ -130,6 +134,12 @@ impl Figure {
     pub fn label(&self) -> String {
         let series = &self.series;
         self.peer.as_ref().map_or_else(|| series.clone(), |peer| format!("{series} ({peer})"))
+    }
+
+    /// Returns the conditions for a table, after the name of their case if they have one.
+    pub fn conditions(&self) -> String {
+        let at = &self.at;
+        self.case.as_ref().map_or_else(|| at.clone(), |case| format!("{case}: {at}"))
     }
 
     /// Sets the target value.

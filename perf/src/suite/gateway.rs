@@ -65,6 +65,11 @@ fn devices(context: &Context<'_>) -> Result<Vec<Device>, PeersError> {
     Device::all(if named.is_empty() { &defaults[..] } else { named }, &context.plan.peers)
 }
 
+/// Returns the name of a case, if it is one of these rows.
+pub(super) fn name_of(case: Case) -> Option<&'static str> {
+    CASES.iter().find(|(.., known)| *known == case).map(|(_, name, _)| *name)
+}
+
 fn no_case() -> RowError {
     RowError::Unavailable("--cases names none of its cases".to_owned())
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use super::figure::{Figure, Unit};
 use super::in_process::{self, scaled};
-use super::{Context, Figures, RowError};
+use super::{Context, Figures, RowError, gateway};
 use crate::peers::{self, Case, Device, Frames, PeerPoint, Role, Trial, Work};
 use crate::stats::{Summary, as_float};
 
@@ -98,6 +98,7 @@ pub(super) fn compare_runs(context: &Context<'_>, runs: &[(&Device, Case)]) -> F
 fn figures(point: &PeerPoint, all: &[PeerPoint]) -> Vec<Figure> {
     let PeerPoint { device, case, .. } = point;
     let figure = |series: String, unit, summary: &Summary| Figure {
+        case: gateway::name_of(*case).map(str::to_owned),
         is_foreign: point.part != Role::Gateway,
         note: (point.generator_limited > 0).then(|| Figure::GENERATOR_LIMITED.to_owned()),
         ..Figure::new(series, case.to_string(), unit, summary.clone())
