@@ -233,7 +233,8 @@ impl Timing {
         [200, 600, 400].map(|wait| ms(wait) + self.slack / 2)
     }
 
-    /// How long workers watch for a takeover after a change is reported. They keep the old forwarder's MACs meanwhile.
+    /// How long workers watch for a takeover after a change is reported, and how long the withdrawal of a segment's
+    /// MAC waits for such a report.
     pub fn takeover_watch(&self) -> Duration {
         ms(1000) + self.slack * 4
     }

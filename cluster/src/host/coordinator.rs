@@ -224,8 +224,6 @@ impl Driver {
             return;
         }
         if !self.notified.has_begun {
-            // Notify the heartbeat thread before withdrawing the MACs: a host keeps a segment's MACs if it already
-            // knows that their forwarder has failed.
             self.leases.send(Command::Member(member::Order::Failed(failed.clone())));
         }
         let newly: BTreeSet<NodeId> = &failed.members - &self.notified.failed.members;

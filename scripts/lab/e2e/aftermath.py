@@ -108,8 +108,9 @@ def _foreign(report, pair):
                      follows, kernel.learned())
         heir = pair.gateways[next(name for name in GATEWAYS if name != old)]
         heir.wait_reason("SINGLE_FAILURE")
-        report.check("and that one and the compute host still know the station",
-                     all(station in host.cli("fdb", "show").stdout for host in (heir, pair.gateways[COMPUTE])))
+        lost = {host.name: host.cli("events", "--mac", station).stdout for host in (heir, pair.gateways[COMPUTE])
+                if station not in host.cli("fdb", "show").stdout}
+        report.check("and that one and the compute host still know the station", not lost, lost)
         undo()
 
 

@@ -1,18 +1,20 @@
 //! One iteration of MAC sync: announces local MACs and installs remote ones.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::replicated::{Members, NodeId};
 use bridge_model::types::{BridgePortId, Fid, IndividualMac, MacAddr};
 use cluster::macs::{DomainId, Effect, Registry};
+use failover::Timing;
 use fwd::{AnnounceResult as Told, Change, Learner};
 use parking_lot::MutexGuard;
 
 use super::comparison::Comparison;
 use super::ports::UsedPorts;
 use super::routes::{Route, Routes};
+use super::withdrawals::{HeldWithdrawals, Withdrawal};
 use super::{Exchange, JOURNAL};
 use crate::state::Shared;
 
@@ -47,8 +49,7 @@ pub(super) struct MacSync<E> {
     hosts: Members,
     /// The full comparison of registry and table, if one is in progress.
     comparison: Option<Comparison>,
-    /// MACs withdrawn during a takeover but kept in the table, by segment and withdrawing host.
-    kept: BTreeMap<(DomainId, BridgePortId, NodeId), Vec<IndividualMac>>,
+    held: HeldWithdrawals,
     /// Registry domains with MACs that had no bridge port.
     unresolved: BTreeSet<DomainId>,
     /// Registry domains with MACs that a limit refused. They are replayed when the site changes.
@@ -74,7 +75,7 @@ impl<E: Exchange> MacSync<E> {
             last_check: None,
             hosts: Members::default(),
             comparison: Some(Comparison::default()),
-            kept: BTreeMap::new(),
+            held: HeldWithdrawals::default(),
             unresolved: BTreeSet::new(),
             over_limit: BTreeSet::new(),
             refused: 0,
@@ -94,15 +95,15 @@ impl<E: Exchange> MacSync<E> {
             self.report_refused(now);
         }
         self.follow_site(is_check_due);
-        self.follow_kept();
+        let released = self.release_withdrawals();
         let sent = self.send();
         let applied = self.apply();
-        sent || applied
+        released || sent || applied
     }
 
     /// Whether work is in progress that needs polling, because no notification will trigger its next step.
     pub(super) fn is_waiting(&self) -> bool {
-        self.comparison.is_some() || !self.kept.is_empty() || self.last_check.is_none()
+        self.comparison.is_some() || self.last_check.is_none()
     }
 
     /// Runs `work` on the registry. Returns `None` if the registry was replaced, which invalidates the cached IDs.
@@ -134,7 +135,7 @@ impl<E: Exchange> MacSync<E> {
         self.routes = Routes::new(self.shared.site(), self.hosts.clone());
         self.ports = UsedPorts::new(Arc::clone(self.routes.site()));
         (self.comparison, self.effects_seen) = (Some(Comparison::default()), None);
-        self.kept.clear();
+        self.held = HeldWithdrawals::default();
         self.unresolved.clear();
         self.over_limit.clear();
     }
@@ -230,14 +231,13 @@ impl<E: Exchange> MacSync<E> {
             self.effects_seen = Some(counter);
         }
         if !entries.is_empty() {
+            let timers = self.routes.site().topology.failover.unwrap_or_default();
+            let held_until = self.exchange.now() + Timing::of(timers).takeover_watch();
             let mut learning = self.shared.learning.lock();
             for entry in entries {
-                if let Some(segment) = self.segment_to_keep(&learning.learner, &entry) {
+                if let Some(withdrawal) = self.segment_withdrawal(&learning.learner, &entry) {
                     learning.learner.start_ageing(entry.fid, entry.mac);
-                    self.kept
-                        .entry((entry.domain_id, segment, entry.owner))
-                        .or_default()
-                        .push(entry.mac);
+                    self.held.hold(held_until, withdrawal);
                     continue;
                 }
                 match learning.learner.apply_announcement(entry.fid, entry.mac, entry.bridge_port) {
@@ -255,36 +255,48 @@ impl<E: Exchange> MacSync<E> {
         count > 0 || has_more
     }
 
-    /// Returns the segment in which a withdrawn MAC should be kept during a takeover. A host that loses the DF role
-    /// withdraws its segments' MACs although they have not moved. Without them, all hosts would flood just as the new
-    /// DF's load doubles.
-    fn segment_to_keep(&self, learner: &Learner, entry: &Entry) -> Option<BridgePortId> {
-        if entry.bridge_port.is_some() || !learner.live().takeover_monitor().is_active() {
-            return None;
-        }
-        let known = learner.get(entry.fid, entry.mac)?;
-        self.routes.is_segment(entry.domain_id, known.bridge_port).then_some(known.bridge_port)
+    /// Returns the withdrawal, if `entry` withdraws a MAC of an Ethernet segment that another trunk may take over.
+    fn segment_withdrawal(&self, learner: &Learner, entry: &Entry) -> Option<Withdrawal> {
+        let Entry { domain_id, owner, fid, mac, bridge_port: None } = *entry else { return None };
+        let segment = learner.get(fid, mac)?.bridge_port;
+        let may_be_taken_over = match self.routes.trunks_into(domain_id, segment) {
+            0 => false,
+            // The old forwarder's trunk may just have been deleted.
+            1 => learner.live().takeover_monitor().is_active(),
+            _ => true,
+        };
+        may_be_taken_over.then_some(Withdrawal { domain_id, segment, owner, mac })
     }
 
-    /// Resolves the kept MACs after a takeover. They may be behind this host's trunk and need announcing. If the
-    /// withdrawing host still forwards the segment, it had really lost the MAC, which is then removed here too.
-    fn follow_kept(&mut self) {
-        if self.kept.is_empty()
-            || self.shared.learning.lock().learner.live().takeover_monitor().is_active()
-        {
-            return;
+    /// Removes the MACs of the withdrawals that are due, unless a takeover has moved their segment away from the
+    /// withdrawing host. Returns true if any was due.
+    fn release_withdrawals(&mut self) -> bool {
+        if self.held.is_empty() {
+            return false;
         }
-        for ((domain_id, segment, owner), macs) in std::mem::take(&mut self.kept) {
-            let Some(fid) = self.routes.leading_to(domain_id, segment, owner) else { continue };
-            for macs in macs.chunks(BATCH) {
-                let mut learning = self.shared.learning.lock();
-                for mac in macs {
-                    learning.learner.remove_unannounced(fid, *mac, segment);
-                }
-                MutexGuard::unlock_fair(learning);
+        let now = self.exchange.now();
+        let mut learning = self.shared.learning.lock();
+        if learning.learner.live().takeover_monitor().is_active() {
+            self.held.record_takeover();
+            return false;
+        }
+        let mut released = 0;
+        while released < BATCH {
+            let is_from_takeover = self.held.is_from_takeover();
+            let Some(due) = self.held.take_due(now) else { break };
+            released += 1;
+            let stays =
+                is_from_takeover && !self.routes.leads_to(due.domain_id, due.segment, due.owner);
+            if let Some(fid) = self.routes.fid(due.domain_id).filter(|_| !stays) {
+                learning.learner.remove_unannounced(fid, due.mac, due.segment);
+            }
+            // The MACs that stay may now be behind this host's trunk, and need announcing.
+            if is_from_takeover && !self.held.is_from_takeover() {
+                self.comparison = Some(Comparison::default());
             }
         }
-        self.comparison = Some(Comparison::default());
+        MutexGuard::unlock_fair(learning);
+        released > 0
     }
 
     fn report_refused(&mut self, now: Duration) {

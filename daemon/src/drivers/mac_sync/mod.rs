@@ -17,6 +17,7 @@ mod ports;
 mod routes;
 #[cfg(test)]
 mod tests;
+mod withdrawals;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -183,26 +183,31 @@ impl Routes {
         Some(inward)
     }
 
-    /// Whether `bridge_port` stands for an Ethernet segment. The domain must already be cached.
-    pub(super) fn is_segment(&self, domain_id: DomainId, bridge_port: BridgePortId) -> bool {
-        self.inward
-            .get(&domain_id)
-            .is_some_and(|inward| inward.segments.values().any(|one| *one == bridge_port))
+    /// Returns the number of trunks into the Ethernet segment that `bridge_port` stands for, or 0 for any other port.
+    /// The domain must already be cached.
+    pub(super) fn trunks_into(&self, domain_id: DomainId, bridge_port: BridgePortId) -> usize {
+        let segments = self.inward.get(&domain_id).map(|inward| inward.segments.values());
+        segments.into_iter().flatten().filter(|one| **one == bridge_port).count()
     }
 
-    /// Returns the fid of a cached domain, if frames for `bridge_port` are sent to `host`.
-    pub(super) fn leading_to(
+    /// Returns the fid of a cached domain.
+    pub(super) fn fid(&self, domain_id: DomainId) -> Option<Fid> {
+        self.inward.get(&domain_id)?.fid
+    }
+
+    /// Whether frames for `bridge_port` are sent to `host`. The domain must already be cached.
+    pub(super) fn leads_to(
         &self,
         domain_id: DomainId,
         bridge_port: BridgePortId,
         host: NodeId,
-    ) -> Option<Fid> {
-        let inward = self.inward.get(&domain_id)?;
-        let bridge_ports = &self.site.tables.fids.get(inward.fid?.index())?.bridge_ports;
-        let route = |bridge_port: BridgePortId| Some(bridge_ports.get(bridge_port.index())?.route);
-        inward.fid.filter(|_| {
-            inward.bridge_port(host, None).is_some_and(|host| route(host) == route(bridge_port))
-        })
+    ) -> bool {
+        let route = |bridge_port: BridgePortId| {
+            let table = self.site.tables.fids.get(self.fid(domain_id)?.index())?;
+            Some(table.bridge_ports.get(bridge_port.index())?.route)
+        };
+        let host = self.inward.get(&domain_id).and_then(|inward| inward.bridge_port(host, None));
+        host.is_some_and(|host| route(host) == route(bridge_port))
     }
 
     fn look_up(&self, domain_id: DomainId, registry: &Registry) -> Inward {

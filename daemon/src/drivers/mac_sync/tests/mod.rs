@@ -16,6 +16,8 @@ use super::*;
 use crate::state::SiteView;
 use crate::state::testing;
 
+mod withdrawals;
+
 const SITE: &str = "\
 hosts:
   - name: gw-a
@@ -39,6 +41,8 @@ struct Own {
     registry: Arc<Mutex<Registry>>,
     /// Number of messages received.
     received: Arc<AtomicU64>,
+    /// Time since [`NOW`].
+    elapsed: Arc<Mutex<Duration>>,
 }
 
 impl Exchange for Own {
@@ -47,7 +51,7 @@ impl Exchange for Own {
     }
 
     fn now(&self) -> Duration {
-        NOW
+        NOW + *self.elapsed.lock()
     }
 
     fn effects_counter(&self) -> u64 {
@@ -94,7 +98,11 @@ impl World {
         let shared = Arc::new(testing::shared(text, &["vm1", "vm2", "up"]));
         let (events, ring) = RingBuffer::new(64);
         shared.learning.lock().learner.add_ring(ring);
-        let own = Own { registry: Arc::new(Mutex::new(registry(HERE))), received: Arc::default() };
+        let own = Own {
+            registry: Arc::new(Mutex::new(registry(HERE))),
+            received: Arc::default(),
+            elapsed: Arc::default(),
+        };
         let sync = MacSync::new(Arc::clone(&shared), own.clone());
         Self { shared, own, sync, events, other: registry(THERE) }
     }
