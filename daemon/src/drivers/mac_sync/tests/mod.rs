@@ -6,7 +6,7 @@ use bridge_model::compile::{BridgePortKey, Domain, compile};
 use bridge_model::replicated::{Member, MemberRole, NodeId, WallTime};
 use bridge_model::site;
 use bridge_model::types::{BridgePortId, Epoch, Fid, IndividualMac, MacAddr, Name, VlanId};
-use cluster::macs::{DomainId, Limits, MacDomain, PortId};
+use cluster::macs::{DomainId, Limits, MacDomain};
 use fwd::Image;
 use fwd::mac::LearnEvent;
 use parking_lot::Mutex;
@@ -213,69 +213,6 @@ fn local_mac_is_announced_only_if_its_bridge_spans_hosts() {
     assert!(world.shared.learning.lock().learner.forget(fid, mac));
     world.settle();
     assert_eq!(world.announced(), 0);
-}
-
-const SERVER: u64 = 0x0200_0000_0002;
-
-/// [`SITE`] with a third host, and a VLAN that leads into `blue` by a trunk of `host`.
-fn with_segment(host: &str) -> String {
-    let site = SITE.replace("bridges:", "  - {name: gw-c, vtep: 192.0.2.3}\nbridges:");
-    let site = site.replace("[gw-a, gw-b]", "[gw-a, gw-b, gw-c]");
-    format!(
-        "{site}gatewayBridges: [{{name: gw}}]
-trunks: [{{name: t, gatewayBridge: gw, host: {host}, interface: eth1}}]
-vlanLinks: [{{gatewayBridge: gw, vid: 10, bridge: blue}}]"
-    )
-}
-
-/// Returns a setup in which the other host announces [`SERVER`] behind its trunk.
-fn with_server() -> (World, PortId) {
-    let mut world = World::new(&with_segment("gw-b"));
-    let (domain, trunk) = (blue(&mut world.other), world.other.port(&"t".parse().unwrap()));
-    world.other.learned(NOW, domain, SERVER, trunk);
-    world.settle();
-    assert!(world.at(SERVER).is_some());
-    (world, trunk)
-}
-
-#[test]
-fn withdrawn_mac_is_kept_only_if_behind_a_trunk_during_a_takeover() {
-    const GUEST: u64 = 0x0200_0000_0001;
-    for is_takeover in [false, true] {
-        let (mut world, trunk) = with_server();
-        world.learn_there(GUEST);
-        world.settle();
-        if is_takeover {
-            world.shared.learning.lock().learner.live().takeover_monitor().begin(1);
-        }
-        world.other.port_gone(trunk);
-        world.forget_there(GUEST);
-        world.settle();
-        assert_eq!((world.at(SERVER).is_some(), world.at(GUEST)), (is_takeover, None));
-        assert_eq!(world.shared.learning.lock().learner.announced_count(), 0, "it ages");
-    }
-}
-
-#[test]
-fn mac_kept_during_takeover_is_removed_if_the_df_did_not_change() {
-    for (forwarder, is_back, stays) in
-        [("gw-b", false, false), ("gw-b", true, true), ("gw-c", false, true)]
-    {
-        let (mut world, trunk) = with_server();
-        world.shared.learning.lock().learner.live().takeover_monitor().begin(1);
-        world.forget_there(SERVER);
-        world.settle();
-        world.reconfigure(&with_segment(forwarder));
-        if is_back {
-            let domain = blue(&mut world.other);
-            world.other.learned(NOW, domain, SERVER, trunk);
-        }
-        world.settle();
-        assert!(world.at(SERVER).is_some());
-        world.shared.learning.lock().learner.live().takeover_monitor().end();
-        world.settle();
-        assert_eq!(world.at(SERVER).is_some(), stays, "{forwarder}, announced again: {is_back}");
-    }
 }
 
 #[test]

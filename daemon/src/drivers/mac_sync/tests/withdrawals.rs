@@ -1,10 +1,11 @@
 //! The MACs of a segment survive a takeover, whether the withdrawal or the news of the takeover comes first.
 
+use cluster::macs::PortId;
 use failover::Timing;
 
 use super::*;
 
-const MAC: u64 = 0x0200_0000_0009;
+const SERVER: u64 = 0x0200_0000_0009;
 const HERE_TRUNK: &str = "{name: ta, gatewayBridge: gw, host: gw-a, interface: vm2}";
 const THERE_TRUNK: &str = "{name: tb, gatewayBridge: gw, host: gw-b, interface: eth1}";
 
@@ -19,22 +20,22 @@ fn site(trunks: &[&str]) -> String {
 }
 
 impl World {
-    /// A world in which the other host forwards the VLAN, and has announced `MAC` behind its trunk.
-    fn with_segment(trunks: &[&str]) -> Self {
-        let mut world = Self::new(&site(trunks));
+    /// A world in which the other host forwards the VLAN, and has announced [`SERVER`] behind its trunk.
+    fn with_standby_trunk() -> Self {
+        let mut world = Self::new(&site(&[THERE_TRUNK, HERE_TRUNK]));
         world.announce_behind_trunk();
-        assert_eq!(world.at(MAC), Some(peer()));
+        assert_eq!(world.at(SERVER), Some(peer()));
         world
     }
 
     fn announce_behind_trunk(&mut self) {
         let (domain, trunk) = (blue(&mut self.other), self.other.port(&"tb".parse().unwrap()));
-        self.other.learned(NOW, domain, MAC, trunk);
+        self.other.learned(NOW, domain, SERVER, trunk);
         self.settle();
     }
 
     fn withdraw(&mut self) {
-        self.forget_there(MAC);
+        self.forget_there(SERVER);
         self.settle();
     }
 
@@ -56,34 +57,34 @@ impl World {
 
 #[test]
 fn mac_withdrawn_before_the_news_of_a_takeover_is_kept_and_announced_by_the_new_forwarder() {
-    let mut world = World::with_segment(&[THERE_TRUNK, HERE_TRUNK]);
+    let mut world = World::with_standby_trunk();
     world.withdraw();
     world.watch_takeover(&site(&[HERE_TRUNK, THERE_TRUNK]));
     world.pass_hold_time();
-    assert_eq!((world.at(MAC).as_deref(), world.announced()), (Some("ta"), 1));
+    assert_eq!((world.at(SERVER).as_deref(), world.announced()), (Some("ta"), 1));
 }
 
 #[test]
 fn mac_withdrawn_at_the_end_of_an_earlier_watch_survives_the_next_takeover() {
-    let mut world = World::with_segment(&[THERE_TRUNK, HERE_TRUNK]);
+    let mut world = World::with_standby_trunk();
     world.withdraw();
     world.watch_takeover(&site(&[THERE_TRUNK, HERE_TRUNK]));
     world.watch_takeover(&site(&[HERE_TRUNK, THERE_TRUNK]));
     world.pass_hold_time();
-    assert_eq!(world.at(MAC).as_deref(), Some("ta"));
+    assert_eq!(world.at(SERVER).as_deref(), Some("ta"));
 }
 
 #[test]
 fn withdrawn_mac_is_removed_after_the_hold_time_if_the_forwarder_stays() {
     for has_watch in [false, true] {
-        let mut world = World::with_segment(&[THERE_TRUNK, HERE_TRUNK]);
+        let mut world = World::with_standby_trunk();
         world.withdraw();
         if has_watch {
             world.watch_takeover(&site(&[THERE_TRUNK, HERE_TRUNK]));
         }
-        assert_eq!(world.at(MAC), Some(peer()));
+        assert_eq!(world.at(SERVER), Some(peer()));
         world.pass_hold_time();
-        assert_eq!(world.at(MAC), None);
+        assert_eq!(world.at(SERVER), None);
     }
 }
 
@@ -93,24 +94,69 @@ fn withdrawn_mac_is_removed_after_the_hold_time_if_the_forwarder_stays() {
 fn mac_withdrawn_without_a_takeover_is_removed_from_a_local_trunk() {
     let mut world = World::new(&site(&[HERE_TRUNK, THERE_TRUNK]));
     world.announce_behind_trunk();
-    assert_eq!(world.at(MAC).as_deref(), Some("ta"));
+    assert_eq!(world.at(SERVER).as_deref(), Some("ta"));
     world.withdraw();
     world.pass_hold_time();
-    assert_eq!((world.at(MAC), world.announced()), (None, 0));
+    assert_eq!((world.at(SERVER), world.announced()), (None, 0));
+}
+
+/// [`SITE`] with a third host, and a VLAN that leads into `blue` by a trunk of `host`.
+fn with_segment(host: &str) -> String {
+    let site = SITE.replace("bridges:", "  - {name: gw-c, vtep: 192.0.2.3}\nbridges:");
+    let site = site.replace("[gw-a, gw-b]", "[gw-a, gw-b, gw-c]");
+    format!(
+        "{site}gatewayBridges: [{{name: gw}}]
+trunks: [{{name: t, gatewayBridge: gw, host: {host}, interface: eth1}}]
+vlanLinks: [{{gatewayBridge: gw, vid: 10, bridge: blue}}]"
+    )
+}
+
+/// Returns a setup in which the other host announces [`SERVER`] behind its trunk.
+fn with_server() -> (World, PortId) {
+    let mut world = World::new(&with_segment("gw-b"));
+    let (domain, trunk) = (blue(&mut world.other), world.other.port(&"t".parse().unwrap()));
+    world.other.learned(NOW, domain, SERVER, trunk);
+    world.settle();
+    assert!(world.at(SERVER).is_some());
+    (world, trunk)
 }
 
 #[test]
-fn mac_announced_again_during_the_hold_time_stays() {
-    let mut world = World::with_segment(&[THERE_TRUNK, HERE_TRUNK]);
-    world.withdraw();
-    world.announce_behind_trunk();
-    world.pass_hold_time();
-    assert_eq!(world.at(MAC), Some(peer()));
+fn mac_behind_the_only_trunk_is_kept_only_during_a_takeover() {
+    const GUEST: u64 = 0x0200_0000_0001;
+    for is_takeover in [false, true] {
+        let (mut world, trunk) = with_server();
+        world.learn_there(GUEST);
+        world.settle();
+        if is_takeover {
+            world.shared.learning.lock().learner.live().takeover_monitor().begin(1);
+        }
+        world.other.port_gone(trunk);
+        world.forget_there(GUEST);
+        world.settle();
+        assert_eq!((world.at(SERVER).is_some(), world.at(GUEST)), (is_takeover, None));
+        assert_eq!(world.shared.learning.lock().learner.announced_count(), 0, "it ages");
+    }
 }
 
 #[test]
-fn mac_of_a_segment_with_one_trunk_is_removed_at_once() {
-    let mut world = World::with_segment(&[THERE_TRUNK]);
-    world.withdraw();
-    assert_eq!(world.at(MAC), None);
+fn mac_kept_during_takeover_is_removed_if_the_df_did_not_change() {
+    for (forwarder, is_back, stays) in
+        [("gw-b", false, false), ("gw-b", true, true), ("gw-c", false, true)]
+    {
+        let (mut world, trunk) = with_server();
+        world.shared.learning.lock().learner.live().takeover_monitor().begin(1);
+        world.forget_there(SERVER);
+        world.settle();
+        world.reconfigure(&with_segment(forwarder));
+        if is_back {
+            let domain = blue(&mut world.other);
+            world.other.learned(NOW, domain, SERVER, trunk);
+        }
+        world.settle();
+        assert!(world.at(SERVER).is_some());
+        world.shared.learning.lock().learner.live().takeover_monitor().end();
+        world.pass_hold_time();
+        assert_eq!(world.at(SERVER).is_some(), stays, "{forwarder}, announced again: {is_back}");
+    }
 }
