@@ -18,12 +18,9 @@ impl Summary {
         let mut sorted = samples.clone();
         sorted.sort_by(f64::total_cmp);
         let at = |index: usize| sorted.get(index).copied().unwrap_or_default();
-        Self {
-            min: at(0),
-            median: at(sorted.len() / 2),
-            max: at(sorted.len().saturating_sub(1)),
-            samples,
-        }
+        let last = sorted.len().saturating_sub(1);
+        let median = at(last / 2).midpoint(at(sorted.len() / 2));
+        Self { min: at(0), median, max: at(last), samples }
     }
 }
 
@@ -56,6 +53,12 @@ mod tests {
         let pieces = vec![10, 40, 10, 41, 10, 9000, 10];
         assert!((undisturbed(pieces) - 16.0).abs() < f64::EPSILON);
         assert!(undisturbed(Vec::new()).abs() < f64::EPSILON);
+    }
+
+    #[test]
+    fn median_of_an_even_number_of_samples_is_the_mean_of_the_middle_two() {
+        assert!((Summary::of(vec![3.0, 1.0]).median - 2.0).abs() < f64::EPSILON);
+        assert!((Summary::of(vec![9.0, 1.0, 2.0, 4.0]).median - 3.0).abs() < f64::EPSILON);
     }
 
     #[test]
