@@ -63,7 +63,7 @@ enum Bench {
     },
     /// The gateway beside testpmd, VPP, Open vSwitch and the Linux bridge: ratios by number of VLANs and MACs.
     Peers(Peers),
-    /// Every row, P1 to P18, into one folder: figures as JSON and CSV, and a report to read in a browser.
+    /// The rows P1 to P18, all or some, into one folder: figures as JSON and CSV, and a report to read in a browser.
     All(All),
     /// Check whether one run of `all` is slower than another: exit code 13 if it is.
     Compare(Compare),
@@ -108,10 +108,10 @@ struct Peers {
     /// The CPU that the device under test polls on.
     #[arg(long, default_value_t = 1)]
     device_cpu: u32,
-    /// `sluice-loadgen`.
+    /// `sluice-loadgen`; ./scripts/bench supplies it.
     #[arg(long, value_name = "FILE")]
     generator: PathBuf,
-    /// `sluiced`.
+    /// `sluiced`; ./scripts/bench supplies it.
     #[arg(long, value_name = "FILE")]
     sluiced: PathBuf,
     /// Also write the result with all samples to this file, as JSON.
@@ -169,6 +169,8 @@ enum Failure {
     Kernel { name: String },
     #[error("cannot write {}: {error}; name a place that is writable and has room", file.display())]
     Write { file: PathBuf, error: io::Error },
+    #[error("cannot update {}: {error}", folder.display())]
+    Update { folder: PathBuf, error: perf::suite::UpdateError },
     #[error("cannot turn the result into JSON: {0}")]
     Json(#[from] serde_json::Error),
     #[error("cannot print: {0}")]

@@ -9,7 +9,7 @@ use clap::Args;
 use clap::builder::PossibleValuesParser;
 use perf::peers::Device;
 use perf::suite::figure::{Size, Status};
-use perf::suite::{self, Plan};
+use perf::suite::{self, Plan, RunError};
 
 use crate::Failure;
 
@@ -34,7 +34,8 @@ pub(crate) struct All {
     /// Hardly anything: shows that every row works, the figures mean nothing.
     #[arg(long, conflicts_with = "quick")]
     smoke: bool,
-    /// Where `result.json`, `figures.csv`, `figures.md`, `report.html` and `summary.svg` go.
+    /// Where `result.json`, `figures.csv`, `figures.md`, `report.html` and `summary.svg` go. For `gateway` or a single
+    /// row, ./scripts/bench chooses target/bench-gateway or target/bench-ROW instead.
     #[arg(long, value_name = "FOLDER", default_value = "target/bench")]
     folder: PathBuf,
     /// `sluiced`, without which P1, P7, P13 to P18 are left out.
@@ -88,8 +89,10 @@ impl All {
         let progress = |line: &str| {
             let _ = writeln!(io::stderr(), "{line}");
         };
-        let result = suite::run(&plan, &self.folder, &progress)
-            .map_err(|error| Failure::Write { file: self.folder.clone(), error })?;
+        let result = suite::run(&plan, &self.folder, &progress).map_err(|error| match error {
+            RunError::Write(error) => Failure::Write { file: self.folder.clone(), error },
+            RunError::Update(error) => Failure::Update { folder: self.folder.clone(), error },
+        })?;
         let mut out = io::stdout().lock();
         if plan.size != Size::Smoke {
             writeln!(out, "{}", perf::page::tables(&result))?;

@@ -29,7 +29,7 @@ pub(crate) enum Failure {
     #[error("{} is no result of `all`: {error}", file.display())]
     Json { file: PathBuf, error: serde_json::Error },
     #[error(
-        "no figure has enough samples in both runs: measure a row such as P2 in both, without --quick or --smoke"
+        "no figure has enough samples in both runs: measure the same row in both, with 5 --rounds or more and without --quick or --smoke"
     )]
     Inconclusive,
     #[error("cannot print: {0}")]

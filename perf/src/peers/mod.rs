@@ -24,11 +24,11 @@ pub use self::trial::{Load, SearchResult, Trial};
 
 /// Description of the method, for reports.
 pub const METHOD: &str = "Two processes joined by two memif links, no network card: the generator polls on one core, the device \
-    on the other, and the devices take turns. Frames of 64 octets go both ways at once, between a trunk and an access port \
-    (1 VLAN) or two trunks (100 VLANs), stations in random order. The generator is the memif server, so devices \
-    may use zero copy; the Linux bridge is reached by veth. Every frame that comes back is verified. A rate is the median \
-    of whole intervals of 100 ms. testpmd in io mode looks at no frame: it is what DPDK's driver costs. Ratios are between \
-    measurements of one round.";
+    on the other, and the devices take turns. Unless a row names other traffic, frames of 64 octets go both ways at once, \
+    between a trunk and an access port (1 VLAN) or two trunks (100 VLANs), stations in random order. The generator is the \
+    memif server, so devices may use zero copy; the Linux bridge is reached by veth. Every frame that comes back is \
+    verified. A rate is the median of whole intervals of 100 ms. testpmd in io mode looks at no frame: it is what DPDK's \
+    driver costs. Ratios are between measurements of one round.";
 
 /// Errors of the peer comparison.
 #[derive(Debug, thiserror::Error)]

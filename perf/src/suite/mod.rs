@@ -12,6 +12,7 @@ mod in_process;
 mod memif;
 #[cfg(test)]
 mod tests;
+mod update;
 
 use std::fs;
 use std::io;
@@ -22,6 +23,7 @@ use ::fwd::mac::Isa;
 
 use self::figure::{Ending, Figure, Row, RunResult, Size, Status};
 pub use self::gateway::cases;
+pub use self::update::UpdateError;
 use crate::clock::{self, Clock};
 use crate::fwd::{Effort, SceneError};
 use crate::manifest::Manifest;
@@ -64,6 +66,17 @@ impl Plan {
     fn includes_case(&self, name: &str) -> bool {
         self.cases.is_empty() || self.cases.iter().any(|case| case == name)
     }
+}
+
+/// The reason why a run did not begin, or could not record its results.
+#[derive(Debug, thiserror::Error)]
+pub enum RunError {
+    /// The folder cannot be written to.
+    #[error(transparent)]
+    Write(#[from] io::Error),
+    /// `--update` is refused.
+    #[error(transparent)]
+    Update(#[from] UpdateError),
 }
 
 /// The reason why a benchmark produced no results.
@@ -286,8 +299,8 @@ pub fn rows() -> impl Iterator<Item = &'static str> {
 /// Runs the rows of a plan. `progress` is called with a message before each step.
 ///
 /// # Errors
-/// The folder cannot be written to, or has no result of this build to update.
-pub fn run(plan: &Plan, folder: &Path, progress: &dyn Fn(&str)) -> io::Result<RunResult> {
+/// The folder cannot be written to, or has no result that this run can update.
+pub fn run(plan: &Plan, folder: &Path, progress: &dyn Fn(&str)) -> Result<RunResult, RunError> {
     fs::create_dir_all(folder)?;
     let row = |spec: &Spec| {
         let why =
@@ -311,14 +324,7 @@ pub fn run(plan: &Plan, folder: &Path, progress: &dyn Fn(&str)) -> io::Result<Ru
         rows: SPECS.iter().map(row).collect(),
     };
     if plan.is_update {
-        let earlier: RunResult = serde_json::from_slice(&fs::read(folder.join("result.json"))?)?;
-        if !earlier.manifest.is_comparable(&result.manifest) {
-            return Err(io::Error::other(format!(
-                "its figures are of another build or machine ({}): leave out --update, or name another --folder",
-                earlier.manifest.line(earlier.ticks_per_second)
-            )));
-        }
-        for row in earlier.rows {
+        for row in update::earlier_rows(plan, folder, &result.manifest)? {
             if let Some(slot) = result.rows.iter_mut().find(|slot| slot.id == row.id) {
                 *slot = row;
             }

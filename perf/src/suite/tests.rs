@@ -1,3 +1,5 @@
+use std::os::unix::fs::PermissionsExt as _;
+
 use super::*;
 use crate::stats::Summary;
 use crate::suite::figure::Unit;
@@ -88,6 +90,26 @@ fn update_refuses_a_result_of_another_revision_and_leaves_it_unchanged() {
         run(&Plan { is_update: true, ..plan(&["P1"]) }, folder.path(), &|_| ()).unwrap_err();
     assert!(error.to_string().contains("revision older"), "{error}");
     assert_eq!(read(folder.path()).manifest, earlier.manifest);
+}
+
+#[test]
+fn update_refuses_to_drop_the_figures_of_a_device_that_cannot_run() {
+    let folder = tempfile::tempdir().unwrap();
+    let peer = folder.path().join("peer");
+    let script = "#!/bin/sh\necho 'name = \"Other\"\nworks = [\"access\"]\nmissing = \"other\"'\n";
+    fs::write(&peer, script).unwrap();
+    fs::set_permissions(&peer, fs::Permissions::from_mode(0o755)).unwrap();
+    let mut earlier = run(&plan(&["P1"]), folder.path(), &|_| ()).unwrap();
+    let figures = vec![Figure::new("Other", "a", Unit::Times, Summary::of(vec![1.0]))];
+    earlier.rows[0].update(Status::Measured, figures.clone(), 1.0);
+    write(&earlier, folder.path()).unwrap();
+    let update = |row| {
+        let plan = Plan { is_update: true, peers: vec![peer.clone()], ..plan(&[row]) };
+        run(&plan, folder.path(), &|_| ())
+    };
+    let error = update("P1").unwrap_err().to_string();
+    assert_eq!(error, "its figures of Other would be lost: install other to measure them again");
+    assert_eq!(update("P7").unwrap().rows[0].figures, figures);
 }
 
 #[test]
