@@ -1,13 +1,12 @@
 //! `sluice-perf compare`: compares the results of two runs of `all`.
 
-use std::fs;
 use std::io::{self, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
 use perf::compare::Comparison;
-use perf::suite::figure::RunResult;
+use perf::suite::figure::{ReadError, RunResult};
 
 use super::REGRESSION;
 
@@ -24,12 +23,10 @@ pub(crate) struct Compare {
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Failure {
-    #[error("cannot read {}: {error}; name the folder of a run of `all`, or its result.json", file.display())]
-    Read { file: PathBuf, error: io::Error },
-    #[error("{} is no result of `all`: {error}", file.display())]
-    Json { file: PathBuf, error: serde_json::Error },
+    #[error("{0}; name the folder of a run of `all`, or its result.json")]
+    Read(#[from] ReadError),
     #[error(
-        "no figure has enough samples in both runs: measure the same row in both, with 5 --rounds or more and without --quick or --smoke"
+        "no figure has enough samples in both runs: measure the same row in both, with --rounds 5 or more and without --quick or --smoke"
     )]
     Inconclusive,
     #[error("cannot print: {0}")]
@@ -39,19 +36,12 @@ pub(crate) enum Failure {
 impl Compare {
     /// Prints the comparison; exit code 13 on a regression.
     pub(crate) fn run(&self) -> Result<ExitCode, Failure> {
-        let comparison =
-            Comparison::new(&read(&self.old)?, &read(&self.new)?, self.tolerance / 100.0);
+        let (old, new) = (RunResult::read(&self.old)?, RunResult::read(&self.new)?);
+        let comparison = Comparison::new(&old, &new, self.tolerance / 100.0);
         io::stdout().write_all(comparison.markdown().as_bytes())?;
         if comparison.is_regression() {
             return Ok(ExitCode::from(REGRESSION));
         }
         comparison.is_conclusive().then_some(ExitCode::SUCCESS).ok_or(Failure::Inconclusive)
     }
-}
-
-fn read(path: &Path) -> Result<RunResult, Failure> {
-    let file = if path.is_dir() { path.join("result.json") } else { path.to_owned() };
-    let text =
-        fs::read_to_string(&file).map_err(|error| Failure::Read { file: file.clone(), error })?;
-    serde_json::from_str(&text).map_err(|error| Failure::Json { file, error })
 }

@@ -51,7 +51,7 @@ pub struct Device {
     /// The workloads that the device supports.
     pub(super) works: Vec<Work>,
     /// A required program that is not installed, if any.
-    pub missing: Option<String>,
+    pub(crate) missing: Option<String>,
     /// The largest supported MTU.
     mtu_max: Option<u32>,
     pub(super) link: Link,

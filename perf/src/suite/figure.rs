@@ -1,8 +1,7 @@
 //! The result of a suite run: its benchmarks (rows), their measured figures, and the `result.json` format.
 
-use std::fmt;
-use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::{fmt, fs, io};
 
 use serde::{Deserialize, Serialize};
 
@@ -275,6 +274,17 @@ impl RunResult {
     /// The version that this program writes.
     pub const FORMAT: u32 = 2;
 
+    /// Reads the result in a run's folder, or the file that `path` names.
+    pub fn read(path: &Path) -> Result<Self, ReadError> {
+        let file = if path.is_dir() { path.join("result.json") } else { path.to_owned() };
+        match fs::read(&file) {
+            Ok(bytes) => {
+                serde_json::from_slice(&bytes).map_err(|error| ReadError::Json(file, error))
+            }
+            Err(error) => Err(ReadError::Io(file, error)),
+        }
+    }
+
     /// Writes the file atomically: a reader sees either the old or the new contents.
     pub fn write(&self, file: &Path) -> io::Result<()> {
         replace(file, &(serde_json::to_string_pretty(self)? + "\n"))
@@ -284,6 +294,17 @@ impl RunResult {
     pub fn figures(&self) -> impl Iterator<Item = (&Row, &Figure)> {
         self.rows.iter().flat_map(|row| row.figures.iter().map(move |figure| (row, figure)))
     }
+}
+
+/// The reason why a result cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub enum ReadError {
+    /// The file is missing or not readable.
+    #[error("cannot read {}: {}", .0.display(), .1)]
+    Io(PathBuf, io::Error),
+    /// The file is damaged, or of another kind.
+    #[error("{} is no result of `all`: {}", .0.display(), .1)]
+    Json(PathBuf, serde_json::Error),
 }
 
 /// Writes a file atomically, through a temporary file.

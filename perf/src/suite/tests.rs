@@ -22,7 +22,7 @@ fn plan(rows: &[&str]) -> Plan {
 }
 
 fn read(folder: &Path) -> RunResult {
-    serde_json::from_str(&fs::read_to_string(folder.join("result.json")).unwrap()).unwrap()
+    RunResult::read(folder).unwrap()
 }
 
 /// Runs the whole suite at smoke size, without any external program.
@@ -110,6 +110,21 @@ fn update_refuses_to_drop_the_figures_of_a_device_that_cannot_run() {
     let error = update("P1").unwrap_err().to_string();
     assert_eq!(error, "its figures of Other would be lost: install other to measure them again");
     assert_eq!(update("P7").unwrap().rows[0].figures, figures);
+}
+
+#[test]
+fn update_refuses_to_drop_the_figures_of_a_device_that_is_not_selected() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut earlier = run(&plan(&["P1"]), folder.path(), &|_| ()).unwrap();
+    let figure = Figure::new("Sluice", "a", Unit::Times, Summary::of(vec![1.0]));
+    earlier.rows[0].update(Status::Measured, vec![figure], 1.0);
+    write(&earlier, folder.path()).unwrap();
+    let plan = Plan { is_update: true, devices: vec!["testpmd".to_owned()], ..plan(&["P1"]) };
+    let error = run(&plan, folder.path(), &|_| ()).unwrap_err().to_string();
+    assert!(
+        error.starts_with("its figures of Sluice would be lost: add it to --devices"),
+        "{error}"
+    );
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::Plan;
-use super::figure::{Row, RunResult};
+use super::figure::{ReadError, Row, RunResult};
 use crate::manifest::Manifest;
 use crate::peers::{Device, PeersError};
 
@@ -11,8 +11,8 @@ use crate::peers::{Device, PeersError};
 #[derive(Debug, thiserror::Error)]
 pub enum UpdateError {
     /// `result.json` is missing or damaged.
-    #[error("its result.json cannot be read: {0}; leave out --update, or name another --folder")]
-    Unreadable(String),
+    #[error("{0}; leave out --update, or name another --folder")]
+    Unreadable(#[from] ReadError),
     /// The earlier run measured other code, or on another kind of processor.
     #[error(
         "its figures are of another revision, build or processor ({0}): leave out --update, or name another --folder"
@@ -23,9 +23,12 @@ pub enum UpdateError {
     MissingDevice {
         /// The device's name in reports.
         name: String,
-        /// What the device needs.
+        /// The program that is not installed.
         program: String,
     },
+    /// The new figures would replace those of a device that `--devices` leaves out.
+    #[error("its figures of {0} would be lost: add it to --devices, or name another --folder")]
+    OmittedDevice(String),
     /// A device does not describe itself.
     #[error(transparent)]
     Peers(#[from] PeersError),
@@ -37,21 +40,21 @@ pub(super) fn earlier_rows(
     folder: &Path,
     manifest: &Manifest,
 ) -> Result<Vec<Row>, UpdateError> {
-    let earlier = read(folder).map_err(|error| UpdateError::Unreadable(error.to_string()))?;
+    let earlier = RunResult::read(folder)?;
     if !earlier.manifest.is_comparable(manifest) {
         return Err(UpdateError::Incomparable(earlier.manifest.line(earlier.ticks_per_second)));
     }
-    for Device { name, missing, .. } in Device::all(&plan.devices, &plan.peers)? {
-        let mut replaced = earlier.figures().filter(|(row, _)| plan.includes(&row.id));
-        if let Some(program) = missing
-            && replaced.any(|(_, figure)| figure.series == name)
-        {
+    let selected = Device::all(&plan.devices, &plan.peers)?;
+    for Device { name, missing, .. } in Device::all(&[], &plan.peers)? {
+        if !earlier.figures().any(|(row, figure)| plan.includes(&row.id) && figure.series == name) {
+            continue;
+        }
+        if let Some(program) = missing {
             return Err(UpdateError::MissingDevice { name, program });
+        }
+        if selected.iter().all(|device| device.name != name) {
+            return Err(UpdateError::OmittedDevice(name));
         }
     }
     Ok(earlier.rows)
-}
-
-fn read(folder: &Path) -> std::io::Result<RunResult> {
-    Ok(serde_json::from_slice(&std::fs::read(folder.join("result.json"))?)?)
 }
