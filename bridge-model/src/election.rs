@@ -3,6 +3,7 @@
 
 use std::cmp::Reverse;
 
+use crate::fnv;
 use crate::topology::TrunkPort;
 use crate::types::{MacAddr, Name, VlanId};
 
@@ -42,10 +43,7 @@ pub fn stp_forwarder<'a>(
 
 /// FNV-1a over key and name, finished by the mixer of `SplitMix64` so that neighbouring VIDs spread.
 pub fn weight(key: impl IntoIterator<Item = u8>, name: &Name) -> u64 {
-    let bytes = key.into_iter().chain(name.as_str().bytes());
-    let hash = bytes.fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {
-        (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
-    });
+    let hash = fnv::hash64(key.into_iter().chain(name.as_str().bytes()));
     let hash = (hash ^ (hash >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let hash = (hash ^ (hash >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     hash ^ (hash >> 31)

@@ -11,6 +11,7 @@ pub mod assignment;
 pub mod catalog;
 pub mod compile;
 pub mod election;
+pub mod fnv;
 pub mod key;
 pub mod lacp;
 pub mod nearest;

@@ -9,6 +9,8 @@ use std::os::unix::fs::FileTypeExt;
 use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 
+use bridge_model::fnv;
+
 use crate::node::{Kind, NodeFile, Role};
 use crate::probe::Environment;
 
@@ -244,11 +246,7 @@ fn own_sockets(node: &NodeFile) -> Vec<PathBuf> {
 /// Returns the prefix of this instance's DPDK files: the node's name and a hash of the control socket path, because two
 /// daemons with the same name may use different sockets.
 pub fn file_prefix(node: &NodeFile, name: &str) -> String {
-    // 32-bit FNV-1a: any stable hash works, but the standard library's may change between releases.
-    let bytes = node.control_socket.as_os_str().as_encoded_bytes();
-    let hash = bytes
-        .iter()
-        .fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193));
+    let hash = fnv::hash32(node.control_socket.as_os_str().as_encoded_bytes().iter().copied());
     format!("sluice-{name}-{hash:08x}")
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use super::blocks::BlockQueue;
 use super::{RequestId, WallTime};
+use crate::fnv;
 use crate::types::Revision;
 
 /// Time for which an answered request is kept to detect retries, in milliseconds.
@@ -57,10 +58,7 @@ pub struct Requests {
 
 /// The shard that holds an ID (FNV-1a, folded).
 fn shard(id: &str) -> usize {
-    let hash = id
-        .bytes()
-        .fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
-    hash.to_be_bytes().into_iter().map(usize::from).sum::<usize>() % SHARDS
+    fnv::hash32(id.bytes()).to_be_bytes().into_iter().map(usize::from).sum::<usize>() % SHARDS
 }
 
 impl Requests {

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr};
 
-use bridge_model::site;
 use bridge_model::text::Quoted;
 use bridge_model::topology::{ControlPlane, Host, TunnelZone};
+use bridge_model::{fnv, site};
 use proto::v1::{ExportRequest, GetStatusRequest, ListInterfacesRequest};
 
 use super::check::format_errors;
@@ -161,11 +161,10 @@ fn configuration(
 /// Returns an IPv4 VTEP itself. For IPv6 any unique number will do (RFC 6286), so this is an FNV-1a hash, within the
 /// unicast range that older routers insist on.
 fn router_id(vtep: IpAddr) -> Ipv4Addr {
-    let mix = |hash: u32, byte: u8| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
     match vtep {
         IpAddr::V4(address) => address,
         IpAddr::V6(address) => {
-            let hash = address.octets().into_iter().fold(0x811c_9dc5, mix);
+            let hash = fnv::hash32(address.octets());
             Ipv4Addr::from_bits(0x2000_0000 | (hash & 0x1fff_ffff))
         }
     }

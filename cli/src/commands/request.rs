@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 use std::io::Read as _;
 use std::path::PathBuf;
 
+use bridge_model::fnv;
 use bridge_model::replicated::LogVersion;
 use proto::limits::{ANSWER_BYTES_HEADER, FINGERPRINT_HEADER, LARGEST_ANSWER_BYTES};
 use proto::v1::{ChangeResponse, ErrorReason, GetAnswerRequest, GetClusterRequest};
@@ -88,10 +89,7 @@ impl Identity {
 /// Hashes words with 64-bit FNV-1a, which is the same in every release.
 fn fingerprint(words: &[&str]) -> u64 {
     // No text contains the byte 0xff, so it separates the words.
-    let bytes = words.iter().flat_map(|word| word.bytes().chain([0xff]));
-    bytes.fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {
-        (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
-    })
+    fnv::hash64(words.iter().flat_map(|word| word.bytes().chain([0xff])))
 }
 
 /// Returns the `owner` field of a request.

@@ -20,6 +20,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use bridge_model::fnv;
 use bridge_model::preflight::capacity::DOCUMENT_BYTES;
 use bridge_model::text::{self, NotText};
 use bridge_model::types::Revision;
@@ -38,11 +39,7 @@ pub struct Fingerprint(u64);
 impl Fingerprint {
     /// Hashes `text`, ignoring the byte order mark that reading a file drops.
     pub fn of(text: &str) -> Self {
-        let text = text.trim_start_matches('\u{feff}');
-        let hash = text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {
-            (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
-        });
-        Self(hash)
+        Self(fnv::hash64(text.trim_start_matches('\u{feff}').bytes()))
     }
 }
 
