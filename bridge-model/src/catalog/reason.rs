@@ -231,8 +231,8 @@ drop_reasons! {
         "The frame is longer than the egress port's MTU allows.",
         "Raise the MTU of the egress device, or lower it at the sender.";
     TxFull = "tx_full", Transmit, Capacity,
-        "The transmit ring of the egress device stayed full.",
-        "The egress link or its peer is slower than the traffic: see `sluice ports`.";
+        "The transmit ring of the egress device, or the hand-over ring to its worker, was full.",
+        "The egress link, its peer or its worker is slower than the traffic: see `sluice ports`.";
     TxLinkDown = "tx_link_down", Transmit, Expected,
         "The egress device has no carrier.",
         "See `sluice ports`: plug in the cable or start the peer.";
