@@ -26,11 +26,13 @@ pub(super) struct Reader<'a> {
     source_name: &'a str,
     text: &'a str,
     errors: RefCell<Vec<RawError>>,
+    /// The top-level keys that have been read. A line appended to the file lands in its last section instead.
+    top_level_keys: RefCell<Vec<&'static str>>,
 }
 
 impl<'a> Reader<'a> {
     pub(super) fn new(source_name: &'a str, text: &'a str) -> Self {
-        Self { source_name, text, errors: RefCell::default() }
+        Self { source_name, text, errors: RefCell::default(), top_level_keys: RefCell::default() }
     }
 
     pub(super) fn error(
@@ -115,6 +117,9 @@ impl<'r, 'a> Fields<'r, 'a> {
 
     fn take(&self, key: &'static str) -> Option<&'r Spanned<DeValue<'a>>> {
         self.known.borrow_mut().push(key);
+        if self.prefix.is_empty() {
+            self.reader.top_level_keys.borrow_mut().push(key);
+        }
         self.table.get(key)
     }
 
@@ -286,7 +291,12 @@ impl<'r, 'a> Fields<'r, 'a> {
                 continue;
             }
             let message = format!("unknown key \"{}\"", self.path(key));
+            let is_top_level = self.reader.top_level_keys.borrow().contains(&key);
             let help = match nearest(key, known.iter().copied()) {
+                _ if is_top_level => format!(
+                    "move it above the first section, or write a key that is known here: {}",
+                    known.join(", ")
+                ),
                 Some(near) => format!("did you mean \"{near}\"?"),
                 None => format!("known here: {}", known.join(", ")),
             };

@@ -299,6 +299,16 @@ fn unknown_key_is_rejected_with_suggestion() {
 }
 
 #[test]
+fn top_level_key_appended_below_a_section_is_told_where_it_belongs() {
+    refused(
+        "[interfaces.a]\nkind = \"null\"\n\nworkers = 2",
+        &[
+            "4:1 unknown key \"interfaces.a.workers\"; move it above the first section, or write a key that is known here: kind, mtu",
+        ],
+    );
+}
+
+#[test]
 fn unquoted_string_error_suggests_quotes() {
     for value in ["tap", "null", "af_packet", "0000:3b:00.0", "1-3", "1,3", "64MiB", "gw ä"] {
         let expected = format!("1:7 the quotes around this value are missing; write \"{value}\"");
