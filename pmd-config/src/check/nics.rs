@@ -27,7 +27,13 @@ pub(super) fn check(
 ) -> Option<Device> {
     let (host, subject) = (context.host, subject(interface));
     let Some(device) = host.nic(selector).and_then(|address| host.pci_device(address)) else {
-        findings.fail(subject, describe_missing(host, selector), suggest_other_nic(context));
+        let fix = match selector {
+            PciSelector::Kernel(name) if is_not_pci(host, selector) => {
+                format!("write kind = \"af_packet\" and interface = \"{name}\" instead")
+            }
+            _ => suggest_other_nic(context),
+        };
+        findings.fail(subject, describe_missing(host, selector), fix);
         return None;
     };
     let access = match nic::access(host, device) {
@@ -71,13 +77,19 @@ fn planned(host: &Host, address: PciAddress) -> Device {
     (PlannedDevice::Pci(PlannedNic { address, kernel }), device.and_then(|device| device.numa))
 }
 
+/// Whether `selector` names a kernel interface without a PCI device, such as a veth or a USB NIC.
+fn is_not_pci(host: &Host, selector: &PciSelector) -> bool {
+    matches!(selector, PciSelector::Kernel(name) if host.interface(name).is_some())
+        && host.nic(selector).is_none()
+}
+
 /// Explains why `selector` matches no device of this host.
 pub(crate) fn describe_missing(host: &Host, selector: &PciSelector) -> String {
     const UNSEEN: &str = "and `sluice host setup` has not bound one";
     match (selector, host.nic(selector)) {
         (PciSelector::Address(address), _) => format!("there is no PCI device {address}"),
         (_, Some(address)) => format!("there is no PCI device {address}, where {selector} was"),
-        (PciSelector::Kernel(name), None) if host.interface(name).is_some() => {
+        (PciSelector::Kernel(name), None) if is_not_pci(host, selector) => {
             format!("{name} is not a PCI NIC")
         }
         (PciSelector::Kernel(name), None) => format!("the kernel has no NIC {name}, {UNSEEN}"),

@@ -66,8 +66,9 @@ pub(crate) fn choose(
         findings.warn(
             "workers",
             format!(
-                "{count} workers take turns on {} CPUs, which is slower than one on each",
-                plan.workers.len()
+                "{count} workers take turns on {} CPU{}, which is slower than one on each",
+                plan.workers.len(),
+                if plan.workers.len() == 1 { "" } else { "s" }
             ),
             "remove workers =, or name more CPUs in cores =",
         );

@@ -14,6 +14,17 @@ fn report(fake: &FakeHost) -> Report {
 }
 
 #[test]
+fn virtual_interface_of_kind_pci_is_pointed_to_af_packet() {
+    let mut fake = FakeHost::bare();
+    fake.interface("veth0", "52:54:00:00:00:09");
+    assert_problem(
+        &fake,
+        "kind = 'pci'\nkernel = 'veth0'",
+        "FAIL veth0 is not a PCI NIC => write kind = \"af_packet\" and interface = \"veth0\" instead",
+    );
+}
+
+#[test]
 fn pci_selector_that_matches_no_nic_is_rejected() {
     let mut fake = FakeHost::bare();
     assert_problem(
@@ -22,7 +33,6 @@ fn pci_selector_that_matches_no_nic_is_rejected() {
         "FAIL there is no PCI device 0000:5e:00.1 => plug the NIC in, or remove the interface: this host has no other free NIC",
     );
     fake.nic("0000:3b:00.0", Some("ixgbe"), Some("ens1"), Some(1));
-    fake.interface("veth0", "52:54:00:00:00:09");
     // This NIC's interface is in another network namespace, so it may be the machine's uplink.
     fake.nic("0000:00:03.0", Some("virtio-pci"), None, None);
     fake.nic("0000:3b:00.1", Some("vfio-pci"), None, Some(2));
@@ -31,7 +41,6 @@ fn pci_selector_that_matches_no_nic_is_rejected() {
     for (selector, text) in [
         ("address = '5e:00.1'", "there is no PCI device 0000:5e:00.1".to_owned()),
         ("kernel = 'ens9'", format!("the kernel has no NIC ens9, {unseen}")),
-        ("kernel = 'veth0'", "veth0 is not a PCI NIC".to_owned()),
         (
             "mac = '52:54:00:00:00:07'",
             format!("the kernel has no NIC with MAC 52:54:00:00:00:07, {unseen}"),
