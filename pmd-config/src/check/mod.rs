@@ -10,6 +10,7 @@ mod kernel;
 mod nic_models;
 mod nic_settings;
 mod nics;
+mod ovsdb;
 mod running;
 mod sockets;
 #[cfg(test)]
@@ -217,6 +218,7 @@ fn run_checks(node: &NodeFile, host: &Host, findings: &mut Findings) -> Option<P
     let name = name(node, host, findings).or_else(|| "unnamed".parse().ok());
     folders(&context, findings);
     management(host, findings);
+    ovsdb::check(&context, findings);
     // Plan a NIC that is not ready as if it were, so that its hugepages are counted.
     let found_or_expected = |interface: &Interface| {
         device(&context, interface, findings).or_else(|| {

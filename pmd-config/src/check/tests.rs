@@ -77,6 +77,26 @@ fn report_lists_findings_then_problem_and_warning_totals() {
 }
 
 #[test]
+fn each_unreadable_ovsdb_tls_file_gets_one_warning() {
+    let fake = FakeHost::bare();
+    fake.write("pki/key.pem", "");
+    let node = node(
+        "[ovsdb]\nremote = 'ssl:10.0.0.1:6640,ssl:10.0.0.2:6640'\n\
+         private_key = '/pki/key.pem'\ncertificate = '/pki/cert.pem'\nca_cert = '/pki'",
+    );
+    let report = check(&node, &fake.probe());
+    let found = report.findings().iter().filter(|finding| finding.subject == "OVSDB");
+    let found: Vec<_> = found.map(|finding| (finding.severity, finding.text.as_str())).collect();
+    assert_eq!(
+        found,
+        [
+            (Severity::Warn, "cannot read /pki: it is not a regular file"),
+            (Severity::Warn, "cannot read /pki/cert.pem: No such file or directory (os error 2)"),
+        ]
+    );
+}
+
+#[test]
 fn every_problem_and_warning_has_a_fix() {
     let mut fake = FakeHost::bare();
     fake.credentials("0", "1000");

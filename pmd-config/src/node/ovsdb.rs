@@ -21,6 +21,16 @@ pub enum OvsdbRemote {
     Ssl(SocketAddr, [PathBuf; 3]),
 }
 
+impl OvsdbRemote {
+    /// Returns the TLS files, each with its key in the node file.
+    pub(crate) fn key_files(&self) -> Vec<(&'static str, &PathBuf)> {
+        match self {
+            Self::Ssl(_, files) => KEY_FILES.into_iter().zip(files).collect(),
+            Self::Unix(_) | Self::Tcp(_) => Vec::new(),
+        }
+    }
+}
+
 impl Default for OvsdbRemote {
     fn default() -> Self {
         Self::Unix("/run/vtep/db.sock".into())
