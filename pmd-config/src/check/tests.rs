@@ -77,21 +77,26 @@ fn report_lists_findings_then_problem_and_warning_totals() {
 }
 
 #[test]
-fn each_unreadable_ovsdb_tls_file_gets_one_warning() {
+fn each_unusable_ovsdb_tls_file_gets_one_warning() {
     let fake = FakeHost::bare();
-    fake.write("pki/key.pem", "");
-    let node = node(
-        "[ovsdb]\nremote = 'ssl:10.0.0.1:6640,ssl:10.0.0.2:6640'\n\
-         private_key = '/pki/key.pem'\ncertificate = '/pki/cert.pem'\nca_cert = '/pki'",
-    );
-    let report = check(&node, &fake.probe());
-    let found = report.findings().iter().filter(|finding| finding.subject == "OVSDB");
-    let found: Vec<_> = found.map(|finding| (finding.severity, finding.text.as_str())).collect();
+    fake.write("pki/key.pem", "-----BEGIN RSA PRIVATE KEY-----\n");
+    fake.write("pki/cert.pem", "Certificate:\n-----BEGIN CERTIFICATE-----\n");
+    let warnings = |[key, certificate, ca]: [&str; 3]| {
+        let node = node(&format!(
+            "[ovsdb]\nremote = 'ssl:10.0.0.1:6640,ssl:10.0.0.2:6640'\n\
+             private_key = '{key}'\ncertificate = '{certificate}'\nca_cert = '{ca}'"
+        ));
+        let mut found = check(&node, &fake.probe()).findings;
+        found.retain(|finding| finding.subject == "OVSDB" && finding.severity == Severity::Warn);
+        found.into_iter().map(|finding| finding.text).collect::<Vec<_>>()
+    };
+    assert_eq!(warnings(["/pki/key.pem", "/pki/cert.pem", "/pki/cert.pem"]), [""; 0]);
     assert_eq!(
-        found,
+        warnings(["/pki/cert.pem", "/pki/none.pem", "/pki"]),
         [
-            (Severity::Warn, "cannot read /pki: it is not a regular file"),
-            (Severity::Warn, "cannot read /pki/cert.pem: No such file or directory (os error 2)"),
+            "cannot use /pki: it is not a regular file",
+            "cannot use /pki/none.pem: No such file or directory (os error 2)",
+            "cannot use /pki/cert.pem: it has no PEM block of type PRIVATE KEY",
         ]
     );
 }
