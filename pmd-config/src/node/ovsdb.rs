@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use bridge_model::text::Quoted;
 
-use super::reader::{Fields, MAX_SOCKET_PATH};
+use super::reader::{At, Fields, MAX_SOCKET_PATH};
 
 const SCHEMES: [&str; 3] = ["unix:", "tcp:", "ssl:"];
 const KEY_FILES: [&str; 3] = ["private_key", "certificate", "ca_cert"];
@@ -43,14 +43,21 @@ pub(super) fn read(top: &Fields<'_, '_>) -> Option<Vec<OvsdbRemote>> {
         r#"write "unix:/run/vtep/db.sock", "tcp:10.0.0.1:6640" or "ssl:10.0.0.1:6640""#;
     let section = top.table("ovsdb")?;
     let files = KEY_FILES.map(|key| section.absolute_path(key, &format!("/etc/sluice/{key}.pem")));
-    let files = files.into_iter().flatten().map(|at| at.value).collect::<Vec<_>>().try_into().ok();
+    // A file that is missing or invalid has an error of its own, so its empty path is never used.
+    let files = files.map(|file| file.map(|at| at.value).unwrap_or_default());
     let remotes = section.parsed("remote", HELP, |text| {
         let parse_one =
-            |one| parse(one, files.as_ref()).map_err(|fault| format!("{} {fault}", Quoted(one)));
+            |one| parse(one, &files).map_err(|fault| format!("{} {fault}", Quoted(one)));
         split(text).into_iter().map(parse_one).collect::<Result<Vec<_>, _>>()
     });
     section.reject_unknown_keys();
-    remotes.map(|at| at.value)
+    let At { value: remotes, span } = remotes?;
+    let missing: Vec<_> = KEY_FILES.into_iter().filter(|key| !section.has(key)).collect();
+    if !missing.is_empty() && remotes.iter().any(|one| matches!(one, OvsdbRemote::Ssl(..))) {
+        let message = format!("ovsdb.remote: ssl: needs {}", missing.join(", "));
+        section.error(span, message, "add each to [ovsdb], with the absolute path of a PEM file");
+    }
+    Some(remotes)
 }
 
 /// Splits a list at each comma that a scheme follows. A path may contain other commas.
@@ -65,7 +72,7 @@ fn split(mut text: &str) -> Vec<&str> {
     parts
 }
 
-fn parse(text: &str, files: Option<&[PathBuf; 3]>) -> Result<OvsdbRemote, &'static str> {
+fn parse(text: &str, files: &[PathBuf; 3]) -> Result<OvsdbRemote, &'static str> {
     let socket = |text: &str| {
         let address = text.parse::<SocketAddr>().ok().filter(|address| address.port() != 0);
         address.ok_or("needs a numeric IP address and a port")
@@ -76,10 +83,7 @@ fn parse(text: &str, files: Option<&[PathBuf; 3]>) -> Result<OvsdbRemote, &'stat
         Some(("unix", path)) if path.contains(char::is_control) => Err("has a control character"),
         Some(("unix", path)) => Ok(OvsdbRemote::Unix(path.into())),
         Some(("tcp", address)) => socket(address).map(OvsdbRemote::Tcp),
-        Some(("ssl", address)) => {
-            let files = files.ok_or("needs the keys private_key, certificate and ca_cert")?;
-            Ok(OvsdbRemote::Ssl(socket(address)?, files.clone()))
-        }
+        Some(("ssl", address)) => Ok(OvsdbRemote::Ssl(socket(address)?, files.clone())),
         _ => Err("is not unix:, tcp: or ssl:"),
     }
 }

@@ -129,12 +129,22 @@ fn ovsdb_remote_is_a_list_of_unix_tcp_or_tls_sockets() {
         ("unix:a", "has no absolute path"),
         ("tcp:10.0.0.1:0", "needs a numeric IP address and a port"),
         ("tcp:localhost:6640", "needs a numeric IP address and a port"),
-        ("ssl:10.0.0.1:6640", "needs the keys private_key, certificate and ca_cert"),
         ("udp:10.0.0.1:6640", "is not unix:, tcp: or ssl:"),
     ] {
         let help = r#"write "unix:/run/vtep/db.sock", "tcp:10.0.0.1:6640" or "ssl:10.0.0.1:6640""#;
         refused(&file(remote), &[&format!("1:16 ovsdb.remote: \"{remote}\" {fault}; {help}")]);
     }
+}
+
+#[test]
+fn ovsdb_tls_remote_names_only_the_keys_that_are_missing() {
+    refused(
+        "[ovsdb]\nremote = 'ssl:10.0.0.1:6640'\nprivate_key = 'k.pem'",
+        &[
+            "2:10 ovsdb.remote: ssl: needs certificate, ca_cert; add each to [ovsdb], with the absolute path of a PEM file",
+            "3:15 ovsdb.private_key: \"k.pem\" is not an absolute path; write an absolute path such as \"/etc/sluice/private_key.pem\"",
+        ],
+    );
 }
 
 #[test]
