@@ -102,6 +102,15 @@ fn each_unusable_ovsdb_tls_file_gets_one_warning() {
 }
 
 #[test]
+fn unknown_control_group_fails_the_operators_check() {
+    let fake = FakeHost::bare();
+    let problems = |group: &str| {
+        check_for_operator(&node(&format!("control.group = '{group}'")), &fake.probe()).problems()
+    };
+    assert_eq!((problems("root"), problems("no-such-group")), (0, 1));
+}
+
+#[test]
 fn every_problem_and_warning_has_a_fix() {
     let mut fake = FakeHost::bare();
     fake.credentials("0", "1000");
