@@ -278,21 +278,19 @@ pub(super) fn memory(
         let buffers: u64 = pools.iter().map(|pool| u64::from(pool.buffers)).sum();
         findings.fail(
             "memory",
-            format!(
-                "memory = \"{amount}\" is less than the {need} that {buffers} buffers for {} \
-                 interfaces take",
-                demand.interfaces.len()
-            ),
+            format!("memory = \"{amount}\" is less than the {need} that {buffers} buffers take"),
             format!("set memory = \"auto\" or \"{need}\""),
         );
         return None;
     }
     if pages == Pages::Ordinary && amount > host.available {
-        findings.fail(
-            "memory",
-            format!("need {amount}, only {} is available without swapping", host.available),
-            "free memory, raise MemoryMax= of the service, or configure fewer interfaces",
-        );
+        let fix = if demand.asked != Memory::Auto && need <= host.available {
+            format!("set memory = \"auto\" or \"{need}\"")
+        } else {
+            "free memory, raise MemoryMax= of the service, or configure fewer interfaces".to_owned()
+        };
+        let text = format!("need {amount}, only {} is available without swapping", host.available);
+        findings.fail("memory", text, fix);
         return None;
     }
     add_spare(demand, host, &mut pools, &mut memory);
@@ -436,7 +434,12 @@ fn choose(
         return Some((pools, memory));
     };
     let fix = short.iter().map(|(numa, need, free)| reserve(*numa, *need, *free, host));
-    let fix = fix.collect::<Vec<_>>().join(" && ");
+    let mut fix = fix.collect::<Vec<_>>().join(" && ");
+    // Reserving more hugepages than there is memory would starve the host.
+    let lacking: u64 = short.iter().map(|(_, need, free)| need.0 - free.0).sum();
+    if demand.asked != Memory::Auto && lacking > host.available.0 {
+        fix = format!("set memory = \"auto\": only {} of RAM is available", host.available);
+    }
     if demand.has_nics {
         findings.fail("hugepages", format!("need {need} on NUMA {numa}, free {free}"), fix);
         return None;

@@ -369,6 +369,17 @@ fn plan_exceeding_available_memory_is_rejected() {
 }
 
 #[test]
+fn memory_setting_above_the_hosts_ram_is_blamed_and_no_hugepages_are_advised() {
+    let fake = FakeHost::bare();
+    fake.write("proc/meminfo", "MemAvailable: 1048576 kB\n");
+    let file = format!("memory = \"512GiB\"\n{NULL}");
+    let text = problems(&fake, &file);
+    assert!(text[0].contains("fix: set memory = \"auto\" or "), "{text:?}");
+    let report = check(&node(&file), &fake.probe()).to_string();
+    assert!(!report.contains("nr_hugepages"), "{report}");
+}
+
+#[test]
 fn host_without_interfaces_gets_one_worker_and_one_pool() {
     let plan = planned(&FakeHost::bare(), "");
     assert_eq!((plan.interfaces.len(), plan.workers.len(), plan.pools.len()), (0, 1, 1));
