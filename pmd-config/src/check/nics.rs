@@ -27,12 +27,10 @@ pub(super) fn check(
 ) -> Option<Device> {
     let (host, subject) = (context.host, subject(interface));
     let Some(device) = host.nic(selector).and_then(|address| host.pci_device(address)) else {
-        let fix = match selector {
-            PciSelector::Kernel(name) if is_not_pci(host, selector) => {
-                format!("write kind = \"af_packet\" and interface = \"{name}\" instead")
-            }
-            _ => suggest_other_nic(context),
-        };
+        let fix = non_pci_interface(host, selector).map_or_else(
+            || suggest_other_nic(context),
+            |name| format!("write kind = \"af_packet\" and interface = \"{name}\" instead"),
+        );
         findings.fail(subject, describe_missing(host, selector), fix);
         return None;
     };
@@ -77,21 +75,25 @@ fn planned(host: &Host, address: PciAddress) -> Device {
     (PlannedDevice::Pci(PlannedNic { address, kernel }), device.and_then(|device| device.numa))
 }
 
-/// Whether `selector` names a kernel interface without a PCI device, such as a veth or a USB NIC.
-fn is_not_pci(host: &Host, selector: &PciSelector) -> bool {
-    matches!(selector, PciSelector::Kernel(name) if host.interface(name).is_some())
-        && host.nic(selector).is_none()
+/// Returns the kernel interface that `selector` names, if it has no PCI device, such as a veth or a USB NIC.
+fn non_pci_interface<'a>(host: &'a Host, selector: &PciSelector) -> Option<&'a str> {
+    let found = host.interfaces.iter().find(|one| match selector {
+        PciSelector::Address(_) => false,
+        PciSelector::Kernel(name) => one.name == *name,
+        PciSelector::Mac(mac) => one.detail.as_ref().is_some_and(|detail| detail.mac == Some(*mac)),
+    });
+    found.filter(|_| host.nic(selector).is_none()).map(|one| one.name.as_str())
 }
 
 /// Explains why `selector` matches no device of this host.
 pub(crate) fn describe_missing(host: &Host, selector: &PciSelector) -> String {
     const UNSEEN: &str = "and `sluice host setup` has not bound one";
+    if let Some(name) = non_pci_interface(host, selector) {
+        return format!("{name} is not a PCI NIC");
+    }
     match (selector, host.nic(selector)) {
         (PciSelector::Address(address), _) => format!("there is no PCI device {address}"),
         (_, Some(address)) => format!("there is no PCI device {address}, where {selector} was"),
-        (PciSelector::Kernel(name), None) if is_not_pci(host, selector) => {
-            format!("{name} is not a PCI NIC")
-        }
         (PciSelector::Kernel(name), None) => format!("the kernel has no NIC {name}, {UNSEEN}"),
         (PciSelector::Mac(mac), None) => format!("the kernel has no NIC with MAC {mac}, {UNSEEN}"),
     }

@@ -17,11 +17,13 @@ fn report(fake: &FakeHost) -> Report {
 fn virtual_interface_of_kind_pci_is_pointed_to_af_packet() {
     let mut fake = FakeHost::bare();
     fake.interface("veth0", "52:54:00:00:00:09");
-    assert_problem(
-        &fake,
-        "kind = 'pci'\nkernel = 'veth0'",
-        "FAIL veth0 is not a PCI NIC => write kind = \"af_packet\" and interface = \"veth0\" instead",
-    );
+    for selector in ["kernel = 'veth0'", "mac = '52:54:00:00:00:09'"] {
+        assert_problem(
+            &fake,
+            &format!("kind = 'pci'\n{selector}"),
+            "FAIL veth0 is not a PCI NIC => write kind = \"af_packet\" and interface = \"veth0\" instead",
+        );
+    }
 }
 
 #[test]
