@@ -263,7 +263,8 @@ impl<'r, 'a> Fields<'r, 'a> {
                 Some(Self::new(self.reader, format!("{}.", self.path(key)), name_span, table))
             }
             other => {
-                let help = format!("write a section [{}]", self.path(key));
+                let suffix = if key == "interfaces" { ".NAME" } else { "" };
+                let help = format!("write a section [{}{suffix}]", self.path(key));
                 self.wrong_type(key, value.span(), other, "a section", &help);
                 None
             }

@@ -86,7 +86,7 @@ fn missing_or_unknown_interface_kind_is_rejected() {
     refused(
         "interfaces = 1",
         &[
-            "1:14 interfaces: expected a section, found a whole number; write a section [interfaces]",
+            "1:14 interfaces: expected a section, found a whole number; write a section [interfaces.NAME]",
         ],
     );
 }
