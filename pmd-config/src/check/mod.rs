@@ -7,6 +7,7 @@ mod boot;
 mod finding;
 mod isolation;
 mod kernel;
+mod listeners;
 mod nic_models;
 mod nic_settings;
 mod nics;
@@ -20,7 +21,6 @@ use std::fmt;
 use std::path::Path;
 
 use bridge_model::text::Quoted;
-use nix::unistd::Group;
 use serde::Serialize;
 
 use crate::amount::ByteSize;
@@ -163,7 +163,7 @@ pub fn check_for_operator(node: &NodeFile, host: &Host) -> Report {
     let mut findings = Findings::default();
     let plan = run_checks(node, host, &mut findings);
     let context = Context { node, host, holder: None };
-    control_group(node, &mut findings);
+    listeners::check(&context, &mut findings);
     boot::check(&context, &mut findings);
     nic_settings::refuse_ignored(&context, &mut findings);
     advise(&context, plan.as_ref(), &mut findings);
@@ -318,19 +318,6 @@ fn device(
     };
     let device = PlannedDevice::from_virtual(&interface.kind).filter(|_| fits)?;
     Some((device, None))
-}
-
-/// Checks that the control socket's group exists. The daemon finds that out itself when it creates the socket.
-fn control_group(node: &NodeFile, findings: &mut Findings) {
-    if let Some(name) = &node.control_group
-        && !matches!(Group::from_name(name), Ok(Some(_)))
-    {
-        findings.fail(
-            "control socket",
-            format!("this host has no group {}", Quoted(name)),
-            "correct control.group, or create the group with `groupadd --system`",
-        );
-    }
 }
 
 /// Checks that the daemon can write to its directories.

@@ -111,6 +111,23 @@ fn unknown_control_group_fails_the_operators_check() {
 }
 
 #[test]
+fn listen_address_of_another_host_warns() {
+    let fake = FakeHost::bare();
+    let own = InterfaceAddress { interface: "eth0".to_owned(), address: [10, 0, 0, 1].into() };
+    let host = Host { addresses: vec![own], ..fake.probe() };
+    for section in ["cluster", "api", "metrics"] {
+        for (ip, warnings) in [("10.0.0.2", 1), ("10.0.0.1", 0), ("127.0.0.2", 0)] {
+            let node = node(&format!("{section}.listen = '{ip}:7400'"));
+            let found = check_for_operator(&node, &host).findings;
+            let about = found.iter().filter(|finding| finding.subject == section);
+            assert_eq!(about.count(), warnings, "{section} {ip}");
+        }
+    }
+    let wildcard = check_for_operator(&node("api.listen = '[::]:7443'"), &host).findings;
+    assert!(wildcard.iter().all(|finding| finding.subject != "api"), "{wildcard:?}");
+}
+
+#[test]
 fn every_problem_and_warning_has_a_fix() {
     let mut fake = FakeHost::bare();
     fake.credentials("0", "1000");
