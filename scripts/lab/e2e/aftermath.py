@@ -12,7 +12,9 @@ from ..wire import ETHERTYPE_IPV4, ETHERTYPE_IPV6, QUERIER, Frame
 from .pair import COMPUTE, GATEWAYS, REARMED_SECONDS, VID
 
 _RARP = 0x8035
-SILENT, UNWANTED, DOUBLED, ON_SEGMENT, GUEST, SERVER = range(200, 206)  # stations
+SILENT, UNWANTED, DOUBLED, ON_SEGMENT, SERVER = range(200, 205)  # stations
+# One guest for each gateway. A shared MAC would move without a broadcast, which a gateway that was cut off cannot notice.
+GUESTS = {name: station for station, name in enumerate(GATEWAYS, start=205)}
 
 
 def run(report, pair):
@@ -144,7 +146,7 @@ def _blackholed(report, pair):
             pair.management.hold_tcp(False)
             pair.settle()
             seen = {"before": before, "forgotten": has_forgotten,
-                    "announced": trunk.recorder.wait(_announces(GUEST), PATIENCE), "reached": asked(1)}
+                    "announced": trunk.recorder.wait(_announces(GUESTS[name]), PATIENCE), "reached": asked(1)}
             if not report.check("the underlay is mended: its silent guest is announced, and the segment reaches it",
                                 all(seen.values()), seen):
                 pair.show_logs(20)
@@ -185,8 +187,8 @@ def _guest_of(pair, name):
             return wait_until(arrives, PATIENCE)
 
         def asked(number):
-            return passes((SERVER, number), server, guest, numbered.frame(SERVER, number, VID, GUEST))
+            return passes((SERVER, number), server, guest, numbered.frame(SERVER, number, VID, GUESTS[name]))
 
         def answers(number):
-            return passes((GUEST, number), guest, server, numbered.frame(GUEST, number, None, SERVER))
+            return passes((GUESTS[name], number), guest, server, numbered.frame(GUESTS[name], number, None, SERVER))
         yield name, asked, answers
