@@ -64,6 +64,19 @@ fn failed_host_check_reports_the_problem_and_its_fix() {
 }
 
 #[test]
+fn check_host_reports_unusable_listeners_and_tls_files() {
+    enter_new_namespaces();
+    let gateway = Gateway::new(&format!(
+        "group = 'no-such-group'\n[api]\nlisten = '192.0.2.1:7443'\n\
+         [ovsdb]\nremote = 'ssl:127.0.0.1:6640'\n\
+         private_key = '/none/key'\ncertificate = '/none/cert'\nca_cert = '/none/ca'\n{NULL}"
+    ));
+
+    let found = ["no group \"no-such-group\"", "the address 192.0.2.1", "cannot use /none/key"];
+    check(&gateway, &["--check-host"], 12, &found);
+}
+
+#[test]
 fn suitable_host_passes_check_host() {
     enter_new_namespaces();
     let _cables = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
