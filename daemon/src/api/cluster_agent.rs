@@ -175,7 +175,7 @@ impl Agent {
         let mut state = self.cluster.follow();
         // Process the current state as if it had just changed.
         state.mark_changed();
-        let mut programmed = self.shared.programmed();
+        let mut programmed = self.shared.watch_programmed();
         let mut ticker = interval(TICK);
         ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {

@@ -50,7 +50,7 @@ pub(super) fn vlans(shared: &Shared, keeper: &LeaseKeeper) -> Vids {
 /// The state of these VLAN links at this instant.
 pub(super) fn examine_links(shared: &Shared, keeper: &LeaseKeeper, keys: &[LinkKey]) -> HostLinks {
     // Read the revision first, so that it is no newer than the tables.
-    let revision = *shared.programmed().borrow();
+    let revision = shared.programmed();
     let is_controller_down = shared.fabric.is_down.load(Ordering::Relaxed);
     let seen = shared.protocols.get();
     let links = with_data_plane(shared, keeper, |plane| {

@@ -168,7 +168,7 @@ impl LocalHost for Local {
     }
 
     async fn programmed(&self, revision: Revision, limit: Duration) -> bool {
-        let mut programmed = self.shared.programmed();
+        let mut programmed = self.shared.watch_programmed();
         let reached = programmed.wait_for(|runs| *runs >= revision);
         tokio::time::timeout(limit, reached).await.is_ok_and(|reached| reached.is_ok())
     }
@@ -219,7 +219,7 @@ impl LocalHost for Local {
     }
 
     fn applied(&self) -> Revision {
-        *self.shared.programmed().borrow()
+        self.shared.programmed()
     }
 
     fn conditions(&self) -> Vec<v1::Condition> {

@@ -170,7 +170,7 @@ impl Publisher {
         let running = self.revisions.get(&oldest).copied().unwrap_or_default();
         // `ceiling` is `None` while the disk is slow. Once it is set again, it must not lower a revision that was
         // already reported.
-        let ceiling = ceiling.map(|ceiling| ceiling.max(*self.shared.programmed().borrow()));
+        let ceiling = ceiling.map(|ceiling| ceiling.max(self.shared.programmed()));
         self.shared.record_programmed(ceiling.map_or(running, |ceiling| running.min(ceiling)));
         self.revisions.retain(|epoch, _| *epoch >= oldest);
         for (_, began) in self.began.extract_if(..=oldest, |_, _| true) {

@@ -63,7 +63,7 @@ impl Reuse {
         // Never announce a lower revision than before: the programmed revision drops to 0 at the first install,
         // although the tables only get newer.
         let before = self.announced.filter(|(of, _)| *of == cluster).unwrap_or_default().1;
-        let programmed = *shared.programmed().borrow();
+        let programmed = shared.programmed();
         Some((cluster, programmed.max(before).min(shared.site().revision)))
     }
 

@@ -347,12 +347,17 @@ impl Shared {
         }
     }
 
-    /// Subscribes to the revision that all workers run.
-    pub fn programmed(&self) -> watch::Receiver<Revision> {
+    /// The revision that all workers run and that the site file holds, unless its copy is deferred or slow.
+    pub fn programmed(&self) -> Revision {
+        *self.programmed.borrow()
+    }
+
+    /// Subscribes to [`Self::programmed`].
+    pub fn watch_programmed(&self) -> watch::Receiver<Revision> {
         self.programmed.subscribe()
     }
 
-    /// Records that all workers run `revision`.
+    /// Sets [`Self::programmed`].
     pub fn record_programmed(&self, revision: Revision) {
         self.programmed.send_if_modified(|old| std::mem::replace(old, revision) != revision);
     }

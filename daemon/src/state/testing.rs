@@ -69,7 +69,9 @@ pub(crate) fn shared(text: &str, interfaces: &[&str]) -> Shared {
         notes: Vec::new(),
     };
     let learning = Learning::new(learner);
-    Shared::new((Clock::start(), host), Arc::new(site), learning, vec![worker])
+    let shared = Shared::new((Clock::start(), host), Arc::new(site), learning, vec![worker]);
+    shared.record_programmed(Revision(1));
+    shared
 }
 
 fn learner(

@@ -32,10 +32,9 @@ impl Sample {
             busy: view.busy_time(),
             poll_gap_max: view.poll_gap_max(),
         };
-        let revisions = shared.workers.iter().map(|worker| worker.revision().0);
         Self {
             workers: shared.workers.iter().map(worker).collect(),
-            programmed: revisions.min().unwrap_or_default(),
+            programmed: shared.programmed().0,
             timings: shared.timings.clone(),
         }
     }

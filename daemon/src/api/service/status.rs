@@ -126,6 +126,8 @@ fn underlay_links(site: &SiteView) -> Option<v1::PortCount> {
 /// Builds the status of this host.
 pub(super) fn status(shared: &Shared) -> v1::Status {
     let now = shared.now();
+    // Read the revision first, so that it is no newer than the site and the conditions.
+    let applied_revision = shared.programmed().0;
     let site = shared.site();
     let conditions = status::conditions(shared, now);
     let mac_table = mac_table(shared);
@@ -151,11 +153,7 @@ pub(super) fn status(shared: &Shared) -> v1::Status {
         start_time: Some(timestamp(shared.clock.started())),
         uptime: Some(duration(now)),
         revision: site.revision.0,
-        applied_revision: workers
-            .iter()
-            .map(|worker| worker.revision)
-            .min()
-            .unwrap_or(site.revision.0),
+        applied_revision,
         workers,
         mac_table: Some(mac_table),
         ports: Some(v1::PortCount { total: count(site.ports.len()), up: count(up) }),
@@ -169,5 +167,25 @@ pub(super) fn status(shared: &Shared) -> v1::Status {
         underlay_links: underlay_links(&site),
         convergence: observed.convergence.view(),
         pulse_gap_max: observed.cluster.heartbeat_gap_max.map(duration),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bridge_model::types::{Epoch, Revision};
+
+    use super::*;
+    use crate::state::testing::shared;
+
+    #[test]
+    fn applied_revision_waits_for_the_site_file_like_a_change_request() {
+        let shared = shared("hosts: [{name: gw-a}]", &[]);
+        shared.workers[0].set_running(Epoch(2), Revision(2));
+
+        let copying = status(&shared);
+        assert_eq!((copying.workers[0].revision, copying.applied_revision), (2, 1));
+
+        shared.record_programmed(Revision(2));
+        assert_eq!(status(&shared).applied_revision, 2);
     }
 }
