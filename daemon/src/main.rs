@@ -22,7 +22,6 @@ fn main() -> ExitCode {
         ControlFlow::Break(exit) => return exit,
     };
     if args.guard_carrier {
-        let _log = logging::start();
         link_watchdog::watch();
         return ExitCode::SUCCESS;
     }

@@ -336,6 +336,10 @@ conditions! {
         meaning: "The node file sets an address for the metrics, but sluiced cannot listen there.",
         effect: "Prometheus cannot scrape this host. Forwarding is not affected.",
         remedy: "Free the port (`ss -ltnp` names its program) or give the host that address; sluiced keeps trying. Or correct `metrics.listen` in the node file and restart sluiced.";
+    WatchdogLost = "WATCHDOG_LOST", Warning,
+        meaning: "The link watchdog, the process `sluice-guard`, has ended.",
+        effect: "None yet. If sluiced dies or stalls, its trunks keep their carrier, and switches send to them until LACP or spanning tree times out.",
+        remedy: "Restart sluiced, which starts a new watchdog. `journalctl -k` shows whether the kernel killed it for lack of memory.";
     PathLost = "PATH_LOST", Warning,
         meaning: "One of several underlay paths to another host or an external VTEP has failed.",
         effect: "Flows take the other paths, with less bandwidth and redundancy. They return when the path has worked for 5 s.",

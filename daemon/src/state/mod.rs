@@ -137,6 +137,8 @@ pub struct Observed {
     pub api_error: Option<String>,
     /// The error, if the metrics endpoint is configured but cannot be served.
     pub metrics_error: Option<String>,
+    /// The error, if heartbeats cannot be sent to the link watchdog.
+    pub watchdog_error: Option<String>,
     /// The ports and VLANs that this host has blocked, and the MACs that it has pinned.
     pub blocked: Vec<Condition>,
     /// Conditions for outdated hosts that must catch up before a reused VNI or VID is used with them.

@@ -85,6 +85,7 @@ fn collect(shared: &Shared, site: &SiteView, now: Duration, scope: Scope) -> Vec
     let dead: BTreeSet<&Name> =
         silent.filter(|name| site.view.peers_down.contains(*name)).collect();
     cluster::conditions(&observed, &dead, &mut list);
+    list.extend(link_watchdog(&observed));
     interfaces(shared, &observed, &mut list);
     nics::conditions(shared, site, &observed, &mut list);
     ports(shared, site, &observed, &mut list);
@@ -169,6 +170,11 @@ fn file(shared: &Shared, observed: &Observed, list: &mut Vec<Condition>) {
     if let Some(error) = &observed.state_error {
         list.push(Condition::new(Reason::StateNotWritable, HOST, error.clone()));
     }
+}
+
+fn link_watchdog(observed: &Observed) -> Option<Condition> {
+    let message = format!("cannot reach the link watchdog: {}", observed.watchdog_error.as_ref()?);
+    Some(Condition::new(Reason::WatchdogLost, HOST, message))
 }
 
 fn interfaces(shared: &Shared, observed: &Observed, list: &mut Vec<Condition>) {

@@ -2,12 +2,14 @@
 
 use std::fs;
 
-use nix::sys::signal::Signal;
+use nix::sys::signal::{Signal, kill};
 use pmd_config::bring_up;
 use pmd_config::node::NodeFile;
 use pmd_config::probe::Environment;
+use proto::v1;
 use rte_rs::LinkState;
 
+use crate::frames::{ALL, number, tagged, test_mac};
 use crate::gateway::{Gateway, INTERFACES, SITE, enter_new_namespaces, wait_for};
 use crate::wire::Wire;
 
@@ -104,6 +106,41 @@ fn clean_shutdown_leaves_links_up() {
     gateway.stop();
     // The daemon has waited for the watchdog process to exit, so the links are final.
     assert!(has_carrier("p1") && has_carrier("p2"));
+}
+
+#[test]
+fn watchdog_survives_signals_to_the_process_group() {
+    enter_new_namespaces();
+    let _cables = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
+    let (mut gateway, _client) = Gateway::start_default();
+    // The watchdog blocks the signals before it starts its second thread.
+    let threads = format!("/proc/{}/task", gateway.watchdog());
+    wait_for("the watchdog's log", || (fs::read_dir(&threads).unwrap().count() > 1).then_some(()));
+
+    for signal in [Signal::SIGHUP, Signal::SIGINT, Signal::SIGTERM] {
+        kill(gateway.watchdog(), signal).unwrap();
+    }
+
+    gateway.wait_for_heartbeats();
+    assert_kill_drops_carrier(&gateway, || has_carrier("p1"));
+    gateway.wait();
+}
+
+#[test]
+fn killed_watchdog_is_reported_and_frames_still_pass() {
+    enter_new_namespaces();
+    let (trunk, guest) = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
+    let (gateway, client) = Gateway::start_default();
+    assert_eq!(client.message_of("WATCHDOG_LOST"), None);
+
+    kill(gateway.watchdog(), Signal::SIGKILL).unwrap();
+
+    wait_for("the condition", || client.message_of("WATCHDOG_LOST"));
+    assert_eq!(client.status().health(), v1::status::Health::Degraded);
+    gateway.wait_for_heartbeats();
+    trunk.send(&tagged(10, ALL, test_mac(1), 1));
+    assert_eq!(number(&guest.expect()), 1);
+    gateway.stop();
 }
 
 /// Returns a site and interfaces with the default trunk plus two transit trunks.

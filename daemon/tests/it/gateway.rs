@@ -152,11 +152,16 @@ impl Gateway {
         fs::read_to_string(self.path("log")).unwrap_or_default()
     }
 
+    /// Returns the ID of the link watchdog process.
+    pub(crate) fn watchdog(&self) -> Pid {
+        let id = self.child.as_ref().unwrap().id();
+        let children = fs::read_to_string(format!("/proc/{id}/task/{id}/children")).unwrap();
+        Pid::from_raw(children.trim().parse().unwrap())
+    }
+
     /// Returns the number of sockets that the link watchdog process holds.
     pub(crate) fn watchdog_socket_count(&self) -> usize {
-        let id = self.child.as_ref().unwrap().id();
-        let guard = fs::read_to_string(format!("/proc/{id}/task/{id}/children")).unwrap();
-        let open = fs::read_dir(format!("/proc/{}/fd", guard.trim())).unwrap();
+        let open = fs::read_dir(format!("/proc/{}/fd", self.watchdog())).unwrap();
         let open = open.filter_map(|entry| fs::read_link(entry.ok()?.path()).ok());
         open.filter(|what| what.to_string_lossy().starts_with("socket:")).count()
     }

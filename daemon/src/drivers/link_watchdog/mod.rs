@@ -203,9 +203,7 @@ impl LinkWatchdog {
         let mut nics = NicLinks::start(move |nic, link| set_nic(&of_nics, nic, link))?;
         let thread = std::thread::Builder::new().name("sluice-beat".to_owned());
         let thread = thread.spawn(move || {
-            if let Err(error) = send_heartbeats((&shared, &leases), &stopped, &channel, &mut nics) {
-                tracing::error!(%error, "the link watchdog is unreachable: trunk links will stay up if sluiced dies");
-            }
+            send_heartbeats((&shared, &leases), &stopped, &channel, &mut nics);
             nics.stop();
         })?;
         self.thread = Some(thread);
@@ -254,24 +252,27 @@ fn set_nic(shared: &Shared, nic: u32, link: Link) {
     }
 }
 
+/// Runs until `stop` is set. It outlasts the watchdog process, because it also takes down the NICs of a stalled worker.
 fn send_heartbeats(
     (shared, leases): (&Shared, &LeaseKeeper),
     stop: &AtomicBool,
     channel: &Channel,
     nic_links: &mut NicLinks,
-) -> std::io::Result<()> {
+) {
     let _ = rte_rs::request_realtime();
     let mut detectors: Vec<StallDetector> =
         shared.workers.iter().map(|_| StallDetector::default()).collect();
     let (mut was_down, mut were_connected) = (Links::new(), BTreeSet::new());
     let (mut slept, mut scanned) = (Duration::ZERO, Duration::ZERO);
+    let mut was_unreachable = false;
     shared.site_changed.listen();
     while !stop.load(Ordering::Relaxed) {
         let Trunks { kernel: mut watched, mut nics, connected } = Trunks::of(shared, leases);
         let now = shared.now();
+        let mut sent = Ok(());
         if connected != were_connected || now >= scanned + RESCAN_INTERVAL && !connected.is_empty()
         {
-            channel.send_connections(&connected)?;
+            sent = channel.send_connections(&connected);
             (were_connected, scanned) = (connected, now);
         }
         for (detector, worker) in detectors.iter_mut().zip(&shared.workers) {
@@ -285,7 +286,11 @@ fn send_heartbeats(
             nics.down.extend(nics.links_to_drop(silence, timeout));
         }
         nic_links.hold_down(nics.down);
-        channel.send_line(&watched.line())?;
+        let error = channel.send_line(&watched.line()).and(sent).err();
+        if was_unreachable != error.is_some() {
+            was_unreachable = error.is_some();
+            shared.observed.lock().watchdog_error = error.map(|error| error.to_string());
+        }
         if watched.down != was_down {
             if was_down.is_empty() {
                 tracing::warn!(
@@ -302,7 +307,8 @@ fn send_heartbeats(
             slept = watched.interval;
         }
     }
-    channel.send_line(SHUTDOWN)
+    // This fails only if the watchdog is already gone.
+    let _ = channel.send_line(SHUTDOWN);
 }
 
 /// Detects a stalled worker by comparing its progress between heartbeats.
@@ -328,9 +334,10 @@ pub fn watch() {
     // Set the process name, or `top` shows it as "exe".
     let _ = nix::sys::prctl::set_name(c"sluice-guard");
     // Block the termination signals. Terminals and service managers send them to the whole process group, but the
-    // watchdog must outlive the daemon.
+    // watchdog must outlive the daemon. The log starts afterwards, so that its thread inherits the mask.
     let ends: SigSet = [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP].into_iter().collect();
     let _ = ends.thread_block();
+    let _log = cluster::logging::start();
     // Lock the code in memory, so that reacting to the daemon's death needs no disk read. The daemon warns if locking
     // is not permitted.
     let _ = rte_rs::lock_code();
