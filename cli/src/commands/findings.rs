@@ -13,19 +13,24 @@ use crate::output::{Colour, Tone, indented, span};
 /// Maximum number of objects listed in a line of consequences.
 const LISTED_MAX: usize = 4;
 
-/// Conditions that a host raises once per unreachable peer.
-const PER_PEER_REASONS: [Reason; 4] =
-    [Reason::TunnelDown, Reason::TunnelNoRoute, Reason::NeighborUnresolved, Reason::MemberSilent];
+/// Conditions that one fault raises for each peer or each bridge.
+const REPEATED_REASONS: [Reason; 5] = [
+    Reason::TunnelDown,
+    Reason::TunnelNoRoute,
+    Reason::NeighborUnresolved,
+    Reason::MemberSilent,
+    Reason::BridgeSplit,
+];
 
-/// Maps each per-peer reason that occurs many times without a known cause to the index of its first condition.
-fn peer_groups(conditions: &[Condition]) -> HashMap<&str, usize> {
+/// Maps each repeated reason that occurs many times without a known cause to the index of its first condition.
+fn repeat_groups(conditions: &[Condition]) -> HashMap<&str, usize> {
     let group = |reason: Reason| {
         let all = conditions.iter().enumerate();
         let mut alike = all.filter(|(_, one)| one.cause.is_none() && one.reason == reason.word());
         let (first, _) = alike.next()?;
         (alike.count() >= LISTED_MAX).then_some((reason.word(), first))
     };
-    PER_PEER_REASONS.into_iter().filter_map(group).collect()
+    REPEATED_REASONS.into_iter().filter_map(group).collect()
 }
 
 /// Whether two successive conditions are warnings about the same problem of the site.
@@ -49,12 +54,12 @@ pub(super) struct Finding<'a> {
 }
 
 /// Groups `conditions` into findings, keeping their worst-first order. Many unreachable peers form one finding, and so
-/// do the site's warnings about one problem.
+/// do many split bridges, and the site's warnings about one problem.
 pub(super) fn findings(conditions: &[Condition]) -> Vec<Finding<'_>> {
     let listed = conditions.iter().enumerate().rev();
     let listed: HashMap<_, _> = listed.map(|(at, one)| ((&one.reason, &one.object), at)).collect();
     let mut findings: Vec<Finding<'_>> = Vec::new();
-    let peer_groups = peer_groups(conditions);
+    let repeat_groups = repeat_groups(conditions);
     let mut positions = HashMap::new();
     let mut previous: Option<(&Condition, usize)> = None;
     for (at, condition) in conditions.iter().enumerate() {
@@ -62,7 +67,7 @@ pub(super) fn findings(conditions: &[Condition]) -> Vec<Finding<'_>> {
         let cause = condition.cause.as_ref();
         let head = cause.and_then(|cause| listed.get(&(&cause.reason, &cause.object)).copied());
         let head = head.unwrap_or(at);
-        let head = peer_groups.get(&*conditions[head].reason).copied().unwrap_or(head);
+        let head = repeat_groups.get(&*conditions[head].reason).copied().unwrap_or(head);
         let alike = previous.filter(|(previous, _)| continues_warning(previous, condition));
         let head = alike.map_or(head, |(_, head)| head);
         previous = Some((condition, head));
@@ -200,6 +205,19 @@ mod tests {
             "also    n1, n2, n3, n4 and 994 more   [NEIGHBOR_UNRESOLVED]",
         ];
         assert_eq!(text(&peers(999)), expected);
+    }
+
+    #[test]
+    fn many_split_bridges_are_one_finding() {
+        let split = |n| condition(Severity::Warning, "BRIDGE_SPLIT", &format!("b{n}"), "");
+        let all: Vec<_> = (0..100).map(split).collect();
+
+        let expected = [
+            "!  b0: about b0   [BRIDGE_SPLIT]",
+            "effect  of BRIDGE_SPLIT",
+            "also    b1, b2, b3, b4 and 95 more   [BRIDGE_SPLIT]",
+        ];
+        assert_eq!(text(&all), expected);
     }
 
     #[test]
