@@ -179,18 +179,14 @@ impl Agent {
         let mut ticker = interval(TICK);
         ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
+            let mut is_started = false;
             tokio::select! {
                 changed = state.changed() => {
                     if changed.is_err() {
                         return;
                     }
                     let newest = Arc::clone(&state.borrow_and_update());
-                    if self.follow(&newest).await
-                        && let Some(first) = first.take()
-                    {
-                        // The receiver may already be gone, which is harmless.
-                        let _ = first.send(());
-                    }
+                    is_started = self.follow(&newest).await;
                     self.report(&programmed);
                 }
                 changed = programmed.changed() => {
@@ -205,14 +201,18 @@ impl Agent {
                     self.report(&programmed);
                     if self.is_retry_due() {
                         let newest = Arc::clone(&state.borrow());
-                        self.follow(&newest).await;
+                        is_started = self.follow(&newest).await;
                     }
                 }
+            }
+            if let Some(first) = first.take_if(|_| is_started) {
+                // The receiver may already be gone, which is harmless.
+                let _ = first.send(());
             }
         }
     }
 
-    /// Installs the latest committed state. Returns false if the cluster has none yet.
+    /// Installs the latest committed state. Returns false if start-up should wait for a later one.
     async fn follow(&mut self, state: &Arc<Replicated>) -> bool {
         if state.members.iter().next().is_none() {
             return false;
@@ -224,7 +224,8 @@ impl Agent {
         // running the site file, which is a copy of the last committed revision.
         if state.revision < self.shared.site().revision && !self.is_up_to_date() {
             self.retry_in = Some(0);
-            return true;
+            // A single host confirms them itself, so its API need not start with an outdated site and history.
+            return state.members.iter().count() > 1;
         }
         if !self.file_is_copy {
             self.file_is_copy = true;
