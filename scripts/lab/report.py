@@ -2,6 +2,11 @@
 
 import sys
 import textwrap
+import time
+from collections.abc import Callable
+from typing import Any
+
+from .netns import PATIENCE, LabError
 
 _INDENT = "       "
 
@@ -49,6 +54,28 @@ class Report:
             for line in str(detail).splitlines():
                 self.line(f"         {line}")
         return passed
+
+    def eventually(self, claim: str, probe: Callable[[], Any], holds: Callable[[Any], object] = bool, *,
+                   seconds: float = PATIENCE) -> bool:
+        """Checks a daemon's state: calls `probe` until its value `holds`, and shows the last value if none does.
+
+        A daemon that does not answer, or an answer that lacks a key, is asked again. Never use this for what must not
+        happen, such as a duplicate or a leak: a later look could miss it.
+        """
+        deadline, pause = time.monotonic() + seconds, 0.01
+        while True:
+            seen = "nothing"
+            try:
+                value = probe()
+                seen = value
+                if holds(value):
+                    return self.check(claim, True)
+            except (LabError, LookupError, StopIteration) as error:
+                seen = f"{seen}\n{type(error).__name__}: {error}"
+            if time.monotonic() >= deadline:
+                return self.check(claim, False, f"last seen: {seen}")
+            time.sleep(pause)
+            pause = min(pause * 1.5, 0.2)
 
     def skip(self, claim, why):
         """A check that could not be made. It counts as neither passed nor failed."""
