@@ -292,7 +292,7 @@ def _a_drop_explained(report, network):
     report.block(gateway.cli("drops").stdout)
     report.line()
     report.block(gateway.cli("explain", "vlan_unknown").stdout)
-    sample = next((drop.get("sample") for drop in gateway.json("drops").get("drops", [])
+    sample = next((drop.get("sample") for drop in gateway.read("drops").get("drops", [])
                    if drop["reason"] == "vlan_unknown"), None)
     report.check("the frame was dropped, and counted as vlan_unknown on trunk0",
                  ping.returncode != 0 and counted, gateway.drops())
@@ -347,7 +347,7 @@ def _removal(report, network):
     network.apply(NOTHING, "--prune")
     report.check("`sluice apply --prune` of an empty site leaves no port and no MAC on any host",
                  netns.wait_until(lambda: not any(
-                     gateway.macs() or gateway.json("ports").get("ports")
+                     gateway.macs() or gateway.read("ports").get("ports")
                      for gateway in network.gateways.values()), PATIENCE))
     codes = network.each(lambda gateway: gateway.stop())
     report.check("sluiced stops on SIGTERM with exit code 0 on every host",

@@ -79,7 +79,7 @@ def _told(report: DemoReport, pair: Pair, survivor: str, victim: str) -> None:
     gateway = pair.gateways[survivor]
 
     def has_record() -> bool:
-        takeovers = gateway.json("status", check=False).get("convergence", {}).get("takeovers", [])
+        takeovers = gateway.read("status", check=False).get("convergence", {}).get("takeovers", [])
         return any(takeover.get("from") == victim and "outcome" in takeover for takeover in takeovers)
     told = gateway.wait_reason("MEMBER_SILENT") and wait_until(has_record, PATIENCE, 0.1)
     _show(report, pair, survivor, "status")

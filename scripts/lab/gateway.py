@@ -1,4 +1,4 @@
-"""The gateway under test: the real daemon in a namespace, driven by the real CLI."""
+"""The gateway under test: the real daemon in a namespace, changed by the real CLI and read over its control socket."""
 
 import json
 import os
@@ -7,6 +7,7 @@ import socket
 import subprocess
 import time
 
+from .control import Control, NoRoute
 from .management import API, PEERS
 from .netns import LabError, inside, run, run_ahead, stop_process, wait_until
 
@@ -14,6 +15,9 @@ from .netns import LabError, inside, run, run_ahead, stop_process, wait_until
 PATIENCE = "40s"
 UNAVAILABLE = 6
 TIMED_OUT = 7  # exit code: the site is saved, and some worker does not run it yet
+# Release 0.1.0, with which an upgrade begins, serves these routes by gRPC only.
+_COMMANDS = {"status": ("status",), "ports": ("ports",), "peers": ("tunnels",), "macs": ("fdb", "show"),
+             "drops": ("drops",), "accounting": ("drops", "--accounting")}
 
 
 class Gateway:
@@ -33,6 +37,8 @@ class Gateway:
         self.node_file = self.path("sluice.toml")
         self.site_file = self.path("site.yaml")
         self.socket = self.path("sluiced.sock")
+        self._control = Control(self.socket)
+        lab.on_close(self._control.close)
         self.log_file = self.path("sluiced.log")
         self.daemon = None
         self.cpu = cpu
@@ -106,13 +112,13 @@ class Gateway:
         return wait_until(accepts, seconds, 0.05)
 
     def wait_ready(self, seconds=30.0):
-        """Waits until `sluice status` has an answer; an error shows the end of the log."""
+        """Waits until the daemon tells its status; an error shows the end of the log."""
         deadline = time.monotonic() + seconds
         while time.monotonic() < deadline:
             if self.daemon.poll() is not None:
                 raise LabError(f"sluiced ended with {self.daemon.returncode} before it was ready:\n"
                                f"{self.log()}")
-            if self.cli("status", check=False).returncode in (0, 12):
+            if self.read("status", check=False):
                 return
             time.sleep(0.05)
         raise LabError(f"sluiced was not ready after {seconds:.0f} s:\n{self.log()}")
@@ -121,7 +127,7 @@ class Gateway:
         """Waits until this many ports forward."""
         deadline = time.monotonic() + seconds
         while time.monotonic() < deadline:
-            ports = self.json("ports").get("ports", [])
+            ports = self.read("ports").get("ports", [])
             if sum(port.get("state") == "STATE_FORWARDING" for port in ports) >= count:
                 return True
             time.sleep(0.05)
@@ -155,6 +161,18 @@ class Gateway:
         """The JSON that a command prints."""
         return json.loads(self.cli(*arguments, "-o", "json", check=check).stdout or "{}")
 
+    def read(self, route, check=True, **query):
+        """The answer to `GET /v1/ROUTE`. Without `check`, {} if there is none."""
+        try:
+            return self._control.get(route, **query)
+        except LabError as error:
+            if isinstance(error, NoRoute) and route in _COMMANDS:
+                options = [word for key, value in query.items() for word in (f"--{key}", str(value))]
+                return self.json(*_COMMANDS[route], *options, check=False)
+            if check:
+                raise
+            return {}
+
     def token(self, role="gateway"):
         """A token for one host to join. When the answer does not come in time, because the machine is
         busy elsewhere, another one is made."""
@@ -183,7 +201,7 @@ class Gateway:
 
     def cluster(self):
         """The cluster as this host sees it."""
-        return self.json("cluster", "status", check=False)
+        return self.read("cluster", check=False)
 
     def wait_cluster(self, condition, seconds=30.0):
         """Waits until `condition(cluster)` holds; False when it does not in time."""
@@ -204,7 +222,12 @@ class Gateway:
     def reasons(self):
         """{(reason, object)} of the conditions that `sluice status` shows."""
         return {(condition["reason"], condition.get("object", "")) for condition
-                in self.json("status", check=False).get("conditions", [])}
+                in self.read("status", check=False).get("conditions", [])}
+
+    def messages(self, reason=None):
+        """The messages of the conditions, or of those with one reason, as one text."""
+        return "\n".join(condition["message"] for condition in self.read("status", check=False).get("conditions", [])
+                         if reason in (None, condition["reason"]))
 
     def wait_reason(self, reason, there=True, seconds=20.0):
         """Waits until `sluice status` shows a reason, or no longer does."""
@@ -213,14 +236,13 @@ class Gateway:
 
     def macs(self, **filters):
         """The MAC table: a list of entries."""
-        options = [word for key, value in filters.items() for word in (f"--{key}", str(value))]
-        return self.json("fdb", "show", *options).get("macs", [])
+        return self.read("macs", **filters).get("macs", [])
 
     def wait_mac(self, mac, port, vid=None, seconds=20.0):
         """The entry of a station once it is known behind a port, or None in time."""
         deadline = time.monotonic() + seconds
         while True:
-            for entry in self.macs():
+            for entry in self.macs(mac=mac):
                 if (entry["mac"], entry["port"], entry.get("vid")) == (mac, port, vid):
                     return entry
             if time.monotonic() >= deadline:
@@ -229,7 +251,7 @@ class Gateway:
 
     def peers(self):
         """{name: what `sluice tunnels` says} of the far ends of this host's tunnels."""
-        return {object_name(peer["name"]): peer for peer in self.json("tunnels").get("peers", [])}
+        return {object_name(peer["name"]): peer for peer in self.read("peers").get("peers", [])}
 
     def ready_peers(self):
         """The peers to which frames are sent."""
@@ -245,11 +267,11 @@ class Gateway:
     def drops(self):
         """{(reason, port): frames}."""
         return {(drop["reason"], object_name(drop.get("port", ""))): int(drop.get("frames", 0))
-                for drop in self.json("drops").get("drops", [])}
+                for drop in self.read("drops").get("drops", [])}
 
     def accounting(self):
         """The accounting line of the node, as integers."""
-        total = self.json("drops", "--accounting", check=False).get("total", {})
+        total = self.read("accounting", check=False).get("total", {})
         fields = ("received", "originated", "copied", "sent", "consumed", "dropped", "difference")
         return {field: int(total.get(field, 0)) for field in fields}
 

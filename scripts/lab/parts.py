@@ -29,6 +29,14 @@ class Weight(enum.IntEnum):
     LONGEST = 2
 
 
+class Tier(enum.Enum):
+    """The quickest run that includes a part."""
+
+    TEST = "./scripts/test"
+    CI = ".ci/run"
+    LONG = "a long run"
+
+
 @dataclass(frozen=True)
 class Part:
     """The declaration `PART` of a module in `lab.e2e`. A module without one has the defaults."""
@@ -38,12 +46,11 @@ class Part:
     packages: tuple[str, ...] = ()
     # The long run that includes the part, such as "soak fabric".
     command: str | None = None
-    # Whether ./scripts/test runs it.
-    in_ci: bool = True
+    tier: Tier = Tier.TEST
 
     def __post_init__(self) -> None:
-        if not self.in_ci and not self.command:
-            raise ValueError("a part that ./scripts/test leaves out must name the command that runs it")
+        if self.tier is Tier.LONG and not self.command:
+            raise ValueError("a part that only a long run includes must name its command")
 
 
 @dataclass(frozen=True)
@@ -80,11 +87,12 @@ def _cpu_ticks() -> tuple[int, int]:
 
 
 def run(report: Report, commands: Mapping[str, Sequence[str]], jobs: int, has_room: Callable[[], bool],
-        hang_seconds: float = HANG_SECONDS, *, heavy: Collection[str] = (), heavy_jobs: int = 1) -> None:
-    """Starts the commands in their order, up to `jobs` at a time, and adds the output and the counts of each to the report.
+        hang_seconds: float = HANG_SECONDS, *, heavy: Collection[str] = (), heavy_jobs: int = 1,
+        verbose: bool = False) -> None:
+    """Starts the commands in their order, up to `jobs` at a time, and adds the counts of each to the report.
 
     Of the `heavy` ones only `heavy_jobs` run at a time: their load comes too late for `has_room` to see it.
-    A command ends its output with the closing line of a `Report`.
+    A command ends its output with the closing line of a `Report`. The output is shown if it fails, or if `verbose`.
     """
     waiting = dict(commands)
     running: list[_Running] = []
@@ -101,7 +109,9 @@ def run(report: Report, commands: Mapping[str, Sequence[str]], jobs: int, has_ro
                     _stop(part)
                 if part.process.poll() is not None:
                     running.remove(part)
-                    _add(report, part, _children_cpu_seconds() - cpu)
+                    cost = f"{time.monotonic() - part.began:.0f} s, {_children_cpu_seconds() - cpu:.0f} s of CPU"
+                    counts = _add(report, part, verbose)
+                    report.line(f"[{len(commands) - len(waiting) - len(running)}/{len(commands)}] {part.name}: {counts}, {cost}")
     finally:
         for part in running:
             _stop(part)
@@ -129,16 +139,21 @@ def _children_cpu_seconds() -> float:
     return usage.ru_utime + usage.ru_stime
 
 
-def _add(report: Report, part: _Running, cpu_seconds: float) -> None:
+def _add(report: Report, part: _Running, verbose: bool) -> str:
+    """Returns the part's counts in words."""
     with part.output as file:
         file.seek(0)
         output = file.read().decode(errors="replace")
     closing = _CLOSING.search(output)
-    report.line(output[:closing.start()].rstrip() if closing else output.rstrip())
     passed, failed, skipped = (int(count or 0) for count in closing.groups()) if closing else (0, 0, 0)
+    is_broken = not failed and (not closing or part.process.returncode != 0)
+    for line in output[:closing.start() if closing else None].rstrip().splitlines():
+        if verbose or failed or is_broken or line.startswith("  skipped "):
+            report.line(line)
     report.passed += passed
     report.failed += failed
     report.skipped += skipped
-    if not failed and (not closing or part.process.returncode != 0):
+    if is_broken:
         report.check(f"{part.name} runs to its end", False, f"exit code {part.process.returncode}")
-    report.line(f"  -- {part.name}: {time.monotonic() - part.began:.0f} s, {cpu_seconds:.0f} s of CPU")
+    others = {"failed": failed + is_broken, "skipped": skipped}
+    return f"{passed} passed" + "".join(f", {count} {word}" for word, count in others.items() if count)

@@ -8,7 +8,7 @@ def main():
     suite = unittest.defaultTestLoader.loadTestsFromNames(
         ["lab.tests.test_catalog", "lab.tests.test_lab", "lab.tests.test_foreign", "lab.tests.test_management",
          "lab.tests.test_notices", "lab.tests.test_offline", "lab.tests.test_parts", "lab.tests.test_tally",
-         "lab.tests.test_demo_report", "lab.tests.test_packet_ring", "lab.tests.test_report"])
+         "lab.tests.test_demo_report", "lab.tests.test_packet_ring", "lab.tests.test_report", "lab.tests.test_control"])
     result = unittest.TextTestRunner(verbosity=2, stream=sys.stdout).run(suite)
     failed = len(result.failures) + len(result.errors)
     skipped = len(result.skipped)

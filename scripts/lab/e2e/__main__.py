@@ -1,9 +1,10 @@
-"""`lab e2e [PART ...]`: runs the end-to-end tests, or the parts that are named.
+"""`lab e2e [--verbose] [--ci | PART ...]`: runs the parts of ./scripts/test, those that .ci/run adds, or those that are named.
 
 Each part runs once, in a process of its own, up to SLUICE_LAB_JOBS at a time while the CPUs have room.
-`demo` is a part as well.
+`demo` is a part as well. Of several parts, only those that fail show their output, unless --verbose is given.
 """
 
+import argparse
 import importlib
 import os
 import signal
@@ -20,7 +21,14 @@ CPUS = len(os.sched_getaffinity(0))
 JOBS = int(os.environ.get("SLUICE_LAB_JOBS", 2 * CPUS))
 
 
-def main(names):
+def main():
+    parser = argparse.ArgumentParser(prog="lab e2e", description=__doc__)
+    parser.add_argument("--verbose", action="store_true")
+    choice = parser.add_mutually_exclusive_group()
+    choice.add_argument("--ci", action="store_true")
+    choice.add_argument("names", nargs="*", default=[], metavar="PART")
+    options = parser.parse_args()
+    names = options.names
     known = catalog.discover(names)
     unknown = [name for name in names if name not in known]
     if unknown:
@@ -33,9 +41,10 @@ def main(names):
     if len(names) == 1 and names != ["demo"]:
         _run(report, names[0])
     else:
-        names = names or catalog.select(known)
+        names = names or catalog.select(known, "ci" if options.ci else None)
         heavy = [name for name, part in known.items() if part.weight >= parts.Weight.HEAVY]
-        parts.run(report, {name: _command(name) for name in names}, JOBS, parts.Headroom(), heavy=heavy, heavy_jobs=CPUS)
+        parts.run(report, {name: _command(name) for name in names}, JOBS, parts.Headroom(), heavy=heavy, heavy_jobs=CPUS,
+                  verbose=options.verbose or len(names) == 1)
     return report.close()
 
 
@@ -53,4 +62,4 @@ def _run(report, name):
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
+    sys.exit(main())

@@ -41,7 +41,7 @@ def _missed(report, pair):
         execute("bridge", "-n", pair.segment, "link", "set", "dev", name, "learning", state)
 
     def outcome():
-        return pair.gateways[name].json("status", check=False)["convergence"]["takeovers"][0].get("outcome")
+        return pair.gateways[name].read("status", check=False)["convergence"]["takeovers"][0].get("outcome")
 
     def arrives():
         server.send(numbered.frame(0, 0, VID, SILENT))

@@ -228,7 +228,7 @@ def _payload(report: Report, gateway: Gateway, trunk: Port) -> None:
                 if drop["reason"] == "vlan_unknown" and "sample" in drop]
 
     trunk.send(sent)
-    wait_until(lambda: samples(gateway.json("drops")), PATIENCE)
+    wait_until(lambda: samples(gateway.read("drops")), PATIENCE)
     for role, expected in (("viewer", sent[:18]), ("provisioner", sent[:128])):
         token = gateway.cli("cluster", "token", "--api", role, "--name", role).stdout.strip()
         done = gateway.lab.execute(gateway.namespace, "curl", "-sS", "--noproxy", "*", "--cacert", ca, "-H",

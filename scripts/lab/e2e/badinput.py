@@ -85,12 +85,12 @@ def run(report):
     report.title("Bad input")
     with Rig(report, ("t1", "a1")) as rig:
         rig.start(GOOD, 2)
-        revision = rig.gateway.json("status")["revision"]
+        revision = rig.gateway.read("status")["revision"]
         for claim, document, words in SITES:
             _site(report, rig.gateway, claim, document, words)
         for arguments, code, words in COMMANDS:
             _command(report, rig.gateway, arguments, code, words)
-        now = rig.gateway.json("status")["revision"]
+        now = rig.gateway.read("status")["revision"]
         report.check("after all of that the site is at the revision it was at", now == revision,
                      f"{revision}, then {now}")
         rig.check("and forwards", ("t1", frame(q(10))), {"a1": frame()})

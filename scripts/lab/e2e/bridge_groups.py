@@ -9,12 +9,12 @@ from ..fabric import add_address
 from ..foreign import KernelBridge
 from ..netns import PATIENCE, wait_until
 from ..netns import run as execute
-from ..parts import Part
+from ..parts import Part, Tier
 from ..report import Report
 from ..wire import Frame, Tag, ethernet
 from .pair import GATEWAYS, VID, VNI, Pair
 
-PART = Part(command="soak bridge", in_ci=False)
+PART = Part(command="soak bridge", tier=Tier.LONG)
 GROUPS = {4: "239.0.19.137", 6: "ff05::1389"}
 VTEP = "k-4"
 BROADCAST, NOBODY = "ff:ff:ff:ff:ff:ff", "02:00:00:00:ee:ee"

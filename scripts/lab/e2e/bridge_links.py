@@ -12,11 +12,11 @@ from ..fabric import Station
 from ..foreign import OpenVswitch
 from ..gateway import Gateway
 from ..netns import PATIENCE, Lab, wait_until
-from ..parts import Part
+from ..parts import Part, Tier
 from ..report import Report
 from ..wire import ethernet
 
-PART = Part(packages=("lldpd",), command="soak bridge", in_ci=False)
+PART = Part(packages=("lldpd",), command="soak bridge", tier=Tier.LONG)
 _VID = 10
 _MEMBERS = {"eth1": "b1", "eth2": "b2"}  # ours: theirs
 _SLOW_PROTOCOLS = "01:80:c2:00:00:02"

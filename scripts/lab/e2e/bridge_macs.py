@@ -7,12 +7,12 @@ import time
 from collections.abc import Iterator
 
 from ..netns import held_up, wait_until
-from ..parts import Part
+from ..parts import Part, Tier
 from ..report import Report
 from .tags import frame
 from .trio import NAMES, Trio
 
-PART = Part(command="soak bridge", in_ci=False)
+PART = Part(command="soak bridge", tier=Tier.LONG)
 ALL = "ff:ff:ff:ff:ff:ff"
 CLIENT, OWN, FOREIGN, NOBODY = (f"52:54:00:00:00:0{number}" for number in range(1, 5))
 A, B, C = NAMES

@@ -17,9 +17,9 @@ from ..gateway import Gateway
 from ..guest import Guest
 from ..netns import PATIENCE, Lab, inside, wait_until, write_sysctl
 from ..netns import run as command
-from ..parts import Part
+from ..parts import Part, Tier
 
-PART = Part(command="soak bridge", in_ci=False)
+PART = Part(command="soak bridge", tier=Tier.LONG)
 SITE = """\
 hosts: [{name: gw-a, vtep: 198.51.100.1, underlay: [{interface: eth1, addresses: [198.51.100.1/24]}]}]
 bridges: [{name: web, vni: 10}, {name: raw}]

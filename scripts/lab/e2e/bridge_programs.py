@@ -13,11 +13,11 @@ from typing import Any
 
 from ..netns import PATIENCE, LabError, inside, wait_until, write_sysctl
 from ..netns import run as execute
-from ..parts import Part
+from ..parts import Part, Tier
 from ..report import Report
 from .pair import COMPUTE, GATEWAYS, VID, VNI, Pair
 
-PART = Part(packages=("dnsmasq-base", "udhcpc", "keepalived", "radvd"), command="soak bridge", in_ci=False)
+PART = Part(packages=("dnsmasq-base", "udhcpc", "keepalived", "radvd"), command="soak bridge", tier=Tier.LONG)
 # The only address that the DHCP server gives out.
 LEASED = "10.0.0.100"
 ROUTER, BEYOND = "fe80::1", "2001:db8:2::1"
@@ -148,7 +148,7 @@ def run(report: Report) -> None:
 
 
 def _answers(pair: Pair, host: str) -> int:
-    consumed = pair.gateways[host].json("drops", "--accounting", check=False).get("consumed", [])
+    consumed = pair.gateways[host].read("accounting", check=False).get("consumed", [])
     return sum(int(one["frames"]) for one in consumed if one["protocol"] == "neighbor_suppressed")
 
 

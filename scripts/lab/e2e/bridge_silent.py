@@ -10,13 +10,13 @@ from collections.abc import Callable, Iterator
 from ..gateway import Gateway
 from ..netns import Lab, inside, wait_until
 from ..netns import run as command
-from ..parts import Part
+from ..parts import Part, Tier
 from ..report import Report
 from ..tally import Place, Tally, Way
 from .pair import DOWN, GATEWAYS, UP, VID, VNI, Pair
 from .redundancy_lease import judge_return, play, steady, whole
 
-PART = Part(command="soak bridge", in_ci=False)
+PART = Part(command="soak bridge", tier=Tier.LONG)
 REASONS = ("TRUNK_SILENT", "TRUNK_PROBES_LOST", "VLAN_MISSING")
 PATIENCE = 60.0  # seconds
 QUIET_VM = "02:00:00:00:99:01"
@@ -66,7 +66,7 @@ def _dropping(switch: str, port: str, program: str, ways: tuple[str, ...]) -> It
 def _conditions(pair: Pair) -> dict[tuple[str, str], str]:
     """The messages of the probes' conditions on both gateways, by reason and object."""
     return {(condition["reason"], condition["object"]): condition["message"]
-            for name in GATEWAYS for condition in pair.gateways[name].json("status", check=False).get("conditions", [])
+            for name in GATEWAYS for condition in pair.gateways[name].read("status", check=False).get("conditions", [])
             if condition["reason"] in REASONS}
 
 
@@ -150,7 +150,7 @@ def _one_host(report: Report, lab: Lab) -> None:
         raw.sendto(bytes.fromhex("ff" * 6 + QUIET_VM.replace(":", "") + "88b6").ljust(60, b"\0"), ("vm", 0))
 
     def forwards_by(trunk: str) -> bool:
-        ports = [port["name"] for port in gateway.json("ports")["ports"] if port.get("forwardingVids")]
+        ports = [port["name"] for port in gateway.read("ports")["ports"] if port.get("forwardingVids")]
         entries = json.loads(command("bridge", "-n", switch, "-json", "fdb", "show", "br", "lan").stdout)
         learned_on = [entry["ifname"] for entry in entries if entry["mac"] == QUIET_VM]
         return ports == [f"trunks/{trunk}"] and learned_on == [trunk]

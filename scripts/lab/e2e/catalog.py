@@ -1,6 +1,6 @@
 """Finds the parts of the end-to-end tests: each module of this package that defines `run(report)`.
 
-usage: python3 -m lab.e2e.catalog parts|packages [COMMAND]   of a long run such as "soak fabric", or of ./scripts/test
+usage: python3 -m lab.e2e.catalog parts|packages [COMMAND]   of a long run such as "soak fabric", of "ci", or of ./scripts/test
        python3 -m lab.e2e.catalog packages-of PART...        of these parts
        python3 -m lab.e2e.catalog left-out                   the parts that ./scripts/test does not run
 """
@@ -13,7 +13,7 @@ from collections.abc import Collection
 from pathlib import Path
 from types import ModuleType
 
-from ..parts import Part
+from ..parts import Part, Tier
 
 
 def discover(wanted: Collection[str] = ()) -> dict[str, Part]:
@@ -31,17 +31,20 @@ def _is_part(module: ModuleType) -> bool:
 
 
 def select(parts: dict[str, Part], command: str | None = None) -> dict[str, Part]:
-    """The parts of a long run, or without one those of ./scripts/test."""
-    return {name: part for name, part in parts.items() if (part.command == command if command else part.in_ci)}
+    """The parts of a long run, those that .ci/run adds ("ci"), or without a command those of ./scripts/test."""
+    if command == "ci":
+        # The demo runs again, because .ci/run has the optimised binaries that users run it on.
+        return {name: part for name, part in parts.items() if part.tier is Tier.CI or name == "demo"}
+    return {name: part for name, part in parts.items() if (part.command == command if command else part.tier is Tier.TEST)}
 
 
 def left_out(parts: dict[str, Part]) -> list[str]:
     """One line for each command that runs parts which ./scripts/test does not."""
     by_command: dict[str, list[str]] = {}
     for name, part in sorted(parts.items()):
-        if not part.in_ci:
-            by_command.setdefault(str(part.command), []).append(name)
-    return [f"./scripts/{command}: {', '.join(names)}" for command, names in sorted(by_command.items())]
+        if part.tier is not Tier.TEST:
+            by_command.setdefault(Tier.CI.value if part.tier is Tier.CI else f"./scripts/{part.command}", []).append(name)
+    return [f"{command}: {', '.join(names)}" for command, names in sorted(by_command.items())]
 
 
 def _packages(parts: dict[str, Part]) -> list[str]:

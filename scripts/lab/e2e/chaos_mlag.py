@@ -1,10 +1,10 @@
 """`./scripts/soak chaos` in mode `mlag`."""
 
-from ..parts import Part
+from ..parts import Part, Tier
 from . import chaos
 from .rack import MlagRack
 
-PART = Part(command="soak chaos", in_ci=False)
+PART = Part(command="soak chaos", tier=Tier.LONG)
 
 
 def run(report):

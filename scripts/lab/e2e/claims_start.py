@@ -50,7 +50,7 @@ def _no_state(rack):
 def _two_forwarders(rack):
     """Cut off on every path, the gateway cannot know better. The underlay returns first, so no frame needs to come twice."""
     def has_open_vlans():
-        return any(port.get("forwardingVids") for port in rack.gateways[REBOOTED].json("ports")["ports"])
+        return any(port.get("forwardingVids") for port in rack.gateways[REBOOTED].read("ports")["ports"])
 
     execute("ip", "-n", rack.segment, "link", "set", REBOOTED, "nomaster")
     mend_underlay = rack.blackhole(REBOOTED)

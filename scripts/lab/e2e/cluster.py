@@ -122,7 +122,7 @@ def _conflicts(report, trio):
         refusals.append(said[1 - winner][0])
 
         def agrees(vid=vid, bridge=bridges[winner]):
-            return all(bridge in str(gateway.json("get", f"vlanLinks/gw/{vid}", check=False))
+            return all(bridge in str(gateway.read(f"vlanLinks/gw/{vid}", check=False))
                        for gateway in trio)
         if "RESOURCE_EXISTS" not in refusals[-1] or not wait_until(agrees, PATIENCE, 0.1):
             wrong.append(said)
@@ -144,18 +144,18 @@ def _same_request(report, trio):
 
 
 def _revisions(gateway):
-    return gateway.json("history", "--limit", "200").get("revisions", [])
+    return gateway.read("revisions", pageSize=200).get("revisions", [])
 
 
 def _author(report, trio):
     files = trio.certificate("robot", "provisioner")
     done = trio.remote("gw-b", "apply", "-f", "-", files=files, text=BRIDGE % "robotic")
-    history = trio.gateways["gw-c"].json("history", "--limit", "1").get("revisions", [{}])[0]
-    waited = wait_until(lambda: trio.gateways["gw-c"].json("history", "--limit", "1")
+    history = trio.gateways["gw-c"].read("revisions", pageSize=1).get("revisions", [{}])[0]
+    waited = wait_until(lambda: trio.gateways["gw-c"].read("revisions", pageSize=1)
                         .get("revisions", [{}])[0].get("author") == "robot", PATIENCE, 0.1)
     report.check("`sluice history` on another host names the author and where it came in",
                  done.returncode in (0, 7) and waited, (done.stderr, history))
-    local = trio.gateways["gw-a"].json("history", "--limit", "5").get("revisions", [])
+    local = trio.gateways["gw-a"].read("revisions", pageSize=5).get("revisions", [])
     report.check("and changes over the local socket name the user",
                  any(entry.get("author", "").startswith("local:") for entry in local), local)
 
@@ -235,7 +235,7 @@ def _killed_in_turn(report, trio):
     lost = {}
     for gateway in trio:
         there = {bridge["name"].rpartition("/")[2]
-                 for bridge in gateway.json("get", "bridges").get("resources", [])}
+                 for bridge in gateway.read("bridges").get("resources", [])}
         lost[gateway.name] = [name for name in acknowledged if name not in there]
     report.check(f"each host is killed in turn during writes on all three: {len(acknowledged)} "
                  f"acknowledged changes are on every host ({unanswered[0]} were not acknowledged)",

@@ -149,7 +149,7 @@ def _applied(trio, pool, prefix):
 
 def _everywhere(report, trio, count):
     def there():
-        return {gateway.name: len(gateway.json("get", "vlanLinks", check=False)
+        return {gateway.name: len(gateway.read("vlanLinks", check=False)
                                   .get("resources", [])) for gateway in trio}
     done = trio.any().wait_programmed(60)
     same = wait_until(lambda: set(there().values()) == {count}, 60, 0.5)

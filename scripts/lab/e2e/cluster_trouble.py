@@ -39,7 +39,7 @@ def _forwards(trio):
 def _nearly_full(report, trio, disk):
     third = trio.gateways["gw-c"]
     disk.fill(RESERVE_OCTETS // 2)
-    leader = trio.gateways["gw-a"].json("cluster", "status", check=False).get("leader")
+    leader = trio.gateways["gw-a"].read("cluster", check=False).get("leader")
     if leader == "gw-c":
         third.cli("cluster", "transfer-leader", "gw-a")
     asked = third.cli("apply", "-f", "-", text=BRIDGE % "asked", check=False)

@@ -2,12 +2,12 @@
 
 from .. import numbered
 from ..foreign import FLOOD
-from ..parts import Part, Weight
+from ..parts import Part, Tier, Weight
 from ..report import Report
 from .evpn_pair import ANYCAST, EvpnPair, expect
 from .fabric_pair import SERVER
 
-PART = Part(weight=Weight.HEAVY, command="soak fabric", in_ci=False)
+PART = Part(weight=Weight.HEAVY, command="soak fabric", tier=Tier.LONG)
 
 
 def run(report: Report) -> None:

@@ -2,13 +2,13 @@
 
 from .. import numbered
 from ..bgp import ASN, GoBgp
-from ..parts import Part, Weight
+from ..parts import Part, Tier, Weight
 from ..report import Report
 from .evpn_pair import CHECK, EvpnPair, expect, remote_macs, type_in
 from .fabric_pair import SERVER
 from .pair import GATEWAYS, VID, VNI
 
-PART = Part(weight=Weight.HEAVY, packages=("gobgpd",), command="soak fabric", in_ci=False)
+PART = Part(weight=Weight.HEAVY, packages=("gobgpd",), command="soak fabric", tier=Tier.LONG)
 
 
 def run(report: Report) -> None:

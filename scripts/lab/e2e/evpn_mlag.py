@@ -1,10 +1,10 @@
 """EVPN in mode `mlag`, each gateway with its own VTEP."""
 
-from ..parts import Part, Weight
+from ..parts import Part, Tier, Weight
 from ..report import Report
 from .evpn_pair import EvpnBond
 
-PART = Part(weight=Weight.HEAVY, command="soak fabric", in_ci=False)
+PART = Part(weight=Weight.HEAVY, command="soak fabric", tier=Tier.LONG)
 
 
 def run(report: Report) -> None:

@@ -52,7 +52,7 @@ def type_in(gateway: Gateway, block: str) -> str:
 
 
 def is_up(gateway: Gateway) -> bool:
-    status = gateway.json("fabric")
+    status = gateway.read("fabric")
     return bool(status.get("synced") and status["health"].get("state") == "STATE_UP")
 
 

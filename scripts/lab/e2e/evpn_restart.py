@@ -6,12 +6,12 @@ from ..bgp import ASN, Router
 from ..fabric import Fabric
 from ..gateway import Gateway
 from ..netns import PATIENCE, Lab, inside, wait_until, write_sysctl
-from ..parts import Part
+from ..parts import Part, Tier
 from ..report import Report
 from .evpn_pair import add_frr, is_up, start_leaf, wait_up
 from .pair import FABRIC_MTU, VNI
 
-PART = Part(command="soak fabric", in_ci=False)
+PART = Part(command="soak fabric", tier=Tier.LONG)
 _RESTARTS = 4
 _VTEP = "10.254.0.1"
 _SITE = {

@@ -12,12 +12,12 @@ from ..bgp import ASN, Router
 from ..fabric import Fabric
 from ..gateway import Gateway
 from ..netns import Lab, LabError, wait_until
-from ..parts import Part
+from ..parts import Part, Tier
 from ..report import Report
 from .evpn_pair import PRINT, add_frr, type_in
 from .pair import FABRIC_MTU
 
-PART = Part(command="soak evpn-scale", in_ci=False)
+PART = Part(command="soak evpn-scale", tier=Tier.LONG)
 _VNIS = int(os.environ.get("SLUICE_LAB_VNIS", "1000"))
 _MACS_PER_VNI = 100
 _MAX_RATIO = 12
@@ -84,7 +84,7 @@ def _measure(report: Report, count: int) -> dict[str, float]:
         _wait_vnis(frr, count)
         mirrored = time.monotonic()
         leaf.tell("configure", f"router bgp {ASN}", f"neighbor {leg.v4} peer-group vteps")
-        has_all = wait_until(lambda: gateway.json("fabric").get("activeMacCount") == macs, _PATIENCE, 0.1)
+        has_all = wait_until(lambda: gateway.read("fabric").get("activeMacCount") == macs, _PATIENCE, 0.1)
         seconds, grown = time.monotonic() - mirrored, _resident_mib(gateway.daemon.pid) - empty
         of_frr = sum(_resident_mib(daemon.pid) for daemon in frr.daemons.values())
         size = f"{count} VNIs, {macs} remote MACs"

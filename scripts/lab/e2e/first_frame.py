@@ -52,7 +52,7 @@ def _first_frame(report: Report, rig: Rig, namespace: str, port: str, mac: str) 
 
 
 def _is_down(rig: Rig, port: str) -> bool:
-    ports = rig.gateway.json("ports")["ports"]
+    ports = rig.gateway.read("ports")["ports"]
     return any(one["name"].endswith(f"/{port}") and one["state"] == "STATE_LINK_DOWN" for one in ports)
 
 

@@ -7,12 +7,12 @@ from typing import Any
 
 import yaml
 
-from ..parts import Part, Weight
+from ..parts import Part, Tier, Weight
 from ..report import Report
 from .guide_result import check_guide_result
 from .pair import GATEWAYS, Pair
 
-PART = Part(weight=Weight.HEAVY, command="soak fabric", in_ci=False)
+PART = Part(weight=Weight.HEAVY, command="soak fabric", tier=Tier.LONG)
 _GUIDE = pathlib.Path(__file__).parents[3] / "docs" / "first-site.md"
 _VID = 10
 _VM = 11

@@ -132,7 +132,7 @@ class Campaign:
         """The host, reason and text of every warning and error, and of a missing backup."""
         return [(name, one["reason"], f"{one.get('object', '')} {one['message']}")
                 for name, gateway in self._net.gateways.items()
-                for one in gateway.json("status", check=False)["conditions"]
+                for one in gateway.read("status", check=False)["conditions"]
                 if one["severity"] != "SEVERITY_INFO" or one["reason"] == "SINGLE_FAILURE"]
 
     def _check_fault(self, fault: Fault) -> None:

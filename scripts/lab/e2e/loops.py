@@ -45,7 +45,7 @@ class Site:
 
     def conditions(self, reason):
         """{object: message} of the conditions with this reason."""
-        found = self.gateway.json("status", check=False).get("conditions", [])
+        found = self.gateway.read("status", check=False).get("conditions", [])
         return {each["object"]: each["message"] for each in found if each["reason"] == reason}
 
     def wait(self, reason, seconds=20.0):
@@ -123,7 +123,7 @@ def _trunk_and_access(report, site, switch):
                  list(cuts) == ["accessPorts/a1"] and "trunks/t1 VLAN 10" in cuts["accessPorts/a1"], cuts)
 
     def states():
-        return {port["name"]: port["state"] for port in site.gateway.json("ports")["ports"]}
+        return {port["name"]: port["state"] for port in site.gateway.read("ports")["ports"]}
     report.check("`sluice ports` shows it",
                  wait_until(lambda: states().get("accessPorts/a1") == "STATE_SHUT", PATIENCE), states())
     report.check("the trunk goes on", site.passes("u1", "t1", [Tag(10)], [Tag(10)]), cuts)

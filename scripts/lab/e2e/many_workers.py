@@ -54,7 +54,7 @@ def _run_with(report: Report, count: int) -> int:
         vms = [held.enter_context(contextlib.closing(virtio.Driver(listener, _OLD_GUEST, _RECEIVE_BUFFERS)))
                for listener in listeners]
         is_up = gateway.wait_link_up(count, PATIENCE)
-        polled = [len(worker.get("interfaces", [])) for worker in gateway.json("status", check=False)["workers"]]
+        polled = [len(worker.get("interfaces", [])) for worker in gateway.read("status", check=False)["workers"]]
         report.check("the VMs connect, and the workers share them evenly",
                      is_up and len(polled) == WORKERS and max(polled) - min(polled) <= 1, f"{polled}\n{gateway.log()}")
         delivered = _one_burst(report, gateway, vms)

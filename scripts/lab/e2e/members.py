@@ -16,11 +16,11 @@ from ..fabric import Fabric, device_mac
 from ..gateway import Gateway
 from ..management import DEVICE, PEERS, Management
 from ..netns import Lab, LabError, wait_until
-from ..parts import Part
+from ..parts import Part, Tier
 from ..report import Report
 from ..witness import Witness
 
-PART = Part(command="soak members", in_ci=False)
+PART = Part(command="soak members", tier=Tier.LONG)
 _GATEWAYS, _WITNESS = ("gw-a", "gw-b"), "w-1"
 _HUBS = {*_GATEWAYS, _WITNESS}
 _HOSTS_PER_BRIDGE = 3

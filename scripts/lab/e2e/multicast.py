@@ -54,7 +54,7 @@ def run(report: Report) -> None:
 
         if not report.check("the switch learns the guest's groups on one trunk", wait_until(join, PATIENCE), snooped()):
             return
-        old = next(object_name(port["name"]) for port in gateway.json("ports")["ports"] if port.get("forwardingVids"))
+        old = next(object_name(port["name"]) for port in gateway.read("ports")["ports"] if port.get("forwardingVids"))
         new = next(trunk for trunk in TRUNKS if trunk != old)
         execute("ip", "-n", switch, "link", "set", old, "down")
         report.check(f"{old} fails: the switch learns the IGMP and the MLD group on {new}",

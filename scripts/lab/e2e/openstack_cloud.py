@@ -11,14 +11,14 @@ from ..management import NETWORK
 from ..netns import PATIENCE, run, wait_until
 from ..neutron import NEUTRON_PACKAGES, START_SECONDS, Neutron
 from ..ovn import Central, Hypervisor
-from ..parts import Part, Weight
+from ..parts import Part, Tier, Weight
 from ..report import Report
 from . import ovn_pair
 from .fabric_pair import FabricPair, guide_blocks
 from .ovn_pair import OvnPair, Vtep
 from .pair import GATEWAYS
 
-SOAK = Part(weight=Weight.HEAVY, packages=(*NEUTRON_PACKAGES, "dnsmasq-base", "udhcpc"), command="soak openstack", in_ci=False)
+SOAK = Part(weight=Weight.HEAVY, packages=(*NEUTRON_PACKAGES, "dnsmasq-base", "udhcpc"), command="soak openstack", tier=Tier.LONG)
 NETWORK_NODE = "net-1"
 SYNC_SECONDS = 5
 

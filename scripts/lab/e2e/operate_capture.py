@@ -252,7 +252,7 @@ def _mirror(report: Report, rig: Rig) -> None:
     report.check("under load it gets every frame",
                  arrived == 1000 and wait_until(lambda: _on_wire(rig, "mon") == before + 1000, PATIENCE))
     execute("ip", "-n", rig.peers, "link", "set", "mon", "down")
-    wait_until(lambda: not all(one["linkUp"] for one in rig.gateway.json("ports", "--interfaces")["interfaces"]), PATIENCE)
+    wait_until(lambda: not all(one["linkUp"] for one in rig.gateway.read("interfaces")["interfaces"]), PATIENCE)
     arrived = _send(rig, 1000)
     counted = wait_until(lambda: rig.gateway.drops().get(("tx_link_down", "mon")) == 1000, PATIENCE)
     report.check("a mirror that takes nothing loses only its copies, and all are accounted for",

@@ -13,11 +13,11 @@ import subprocess
 from typing import Any
 
 from ..netns import PATIENCE, Lab, inside, wait_until
-from ..parts import Part
+from ..parts import Part, Tier
 from ..report import Report
 from .aggregation import MEMBERS, SITE, VID, Network
 
-PART = Part(packages=("lldpd",), command="soak operate", in_ci=False)
+PART = Part(packages=("lldpd",), command="soak operate", tier=Tier.LONG)
 _MAC = "52:54:00:00:00:77"
 _METRICS = ("127.0.0.1", 7480)
 _HABIT = "accessPorts: [{name: p1, bridge: web, admin: down}]"

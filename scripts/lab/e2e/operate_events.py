@@ -12,7 +12,7 @@ from typing import Any
 from ..gateway import Gateway
 from ..netns import Lab, inside, stop_process, wait_until
 from ..netns import run as execute
-from ..parts import Part
+from ..parts import Part, Tier
 from ..report import Report
 from . import aggregation
 from .pair import COMPUTE, GATEWAYS, Pair
@@ -20,7 +20,7 @@ from .reserved import bpdu
 from .rig import Rig
 from .tags import frame, q
 
-PART = Part(command="soak operate", in_ci=False)
+PART = Part(command="soak operate", tier=Tier.LONG)
 Event = dict[str, Any]
 
 ROAMER, IDLER, FLAPPER, SERVER = (f"52:54:00:00:00:0{number}" for number in range(1, 5))

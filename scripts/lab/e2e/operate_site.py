@@ -13,12 +13,12 @@ from typing import Any
 from .. import netns
 from ..management import API
 from ..netns import wait_until
-from ..parts import Part
+from ..parts import Part, Tier
 from ..report import Report
 from . import object_state
 from .pair import COMPUTE, GATEWAYS, WITNESS, Pair
 
-PART = Part(command="soak operate", in_ci=False)
+PART = Part(command="soak operate", tier=Tier.LONG)
 _PATIENCE = 40.0  # seconds for anything that should happen
 _FIRST, _SECOND = GATEWAYS
 _HOSTS = sorted((*GATEWAYS, COMPUTE))

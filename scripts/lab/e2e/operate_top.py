@@ -17,12 +17,12 @@ import threading
 from .. import netns, timers
 from ..gateway import Gateway
 from ..netns import PATIENCE, Lab, inside, wait_until
-from ..parts import Part
+from ..parts import Part, Tier
 from ..report import Report
 from ..wire import BROADCAST, Tag, ethernet
 from .trio import NAMES, Trio
 
-PART = Part(packages=("tmux",), command="soak operate", in_ci=False)
+PART = Part(packages=("tmux",), command="soak operate", tier=Tier.LONG)
 A, B, C = NAMES
 LINKED, UNKNOWN = 10, 300
 PAYLOAD = b"a user's payload".ljust(982, b".")

@@ -89,7 +89,7 @@ class Site(Pair):
 
     def vids(self, name: str) -> list[int]:
         """The VIDs that a gateway forwards, as the CLI says."""
-        ranges = [one for port in self.gateways[name].json("ports")["ports"] for one in port["forwardingVids"]]
+        ranges = [one for port in self.gateways[name].read("ports")["ports"] for one in port["forwardingVids"]]
         return [vid for one in ranges for vid in range(one["first"], one["last"] + 1)]
 
     def url(self, name: str) -> str:

@@ -63,13 +63,13 @@ class Network:
                 Station(self.lab, machine, 2, spaces[1], network=family, capture=False))
 
     def link(self) -> dict[str, object]:
-        [link] = self.gateway.json("underlay")["links"]
+        [link] = self.gateway.read("underlay")["links"]
         return dict(link)
 
     def wait_members(self, *members: str) -> bool:
         """Waits until both ends use exactly these members."""
         def agree() -> bool:
-            ours = {one["interface"] for one in self.gateway.json("lags")["lags"][0]["members"]
+            ours = {one["interface"] for one in self.gateway.read("lagStatus")["lags"][0]["members"]
                     if one["state"] == "STATE_BUNDLED"}
             theirs = set(re.findall(r"^member (\w+): enabled", self.switch.appctl("bond/show", "bond0"), re.MULTILINE))
             return ours == set(members) and theirs == {_MEMBERS[member] for member in members}

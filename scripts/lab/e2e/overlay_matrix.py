@@ -1,10 +1,10 @@
 """The long form of `overlay_transfer`, for `./scripts/soak overlay`: everything with everything."""
 
-from ..parts import Part
+from ..parts import Part, Tier
 from .overlay import Overlay
 from .overlay_transfer import OVERHEAD
 
-PART = Part(command="soak overlay", in_ci=False)
+PART = Part(command="soak overlay", tier=Tier.LONG)
 OCTETS = 100_000_000
 UNDERLAYS = (1500, 1600, 9000)
 

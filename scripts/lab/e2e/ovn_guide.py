@@ -243,5 +243,5 @@ def _forwarder(pair: OvnPair, vid: int) -> str:
 
 def _forwarders(pair: OvnPair, vid: int) -> set[str]:
     return {name for name, gateway in pair.gateways.items()
-            for port in gateway.json("ports")["ports"]
+            for port in gateway.read("ports")["ports"]
             for span in port.get("forwardingVids", ()) if span["first"] <= vid <= span["last"]}

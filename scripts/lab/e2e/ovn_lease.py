@@ -1,11 +1,11 @@
 """Faults of a pair of gateways of OVN, in mode `lease`."""
 
 from ..ovn import OVN_PACKAGES
-from ..parts import Part, Weight
+from ..parts import Part, Tier, Weight
 from ..report import Report
 from .ovn_pair import OvnPair
 
-PART = Part(weight=Weight.HEAVY, packages=OVN_PACKAGES, command="soak fabric", in_ci=False)
+PART = Part(weight=Weight.HEAVY, packages=OVN_PACKAGES, command="soak fabric", tier=Tier.LONG)
 
 
 def run(report: Report) -> None:

@@ -3,12 +3,12 @@
 from typing import Any
 
 from ..ovn import OVN_PACKAGES
-from ..parts import Part, Weight
+from ..parts import Part, Tier, Weight
 from ..report import Report
 from .ovn_pair import OvnPair
 from .redundancy_mlag import Bond
 
-PART = Part(weight=Weight.HEAVY, packages=OVN_PACKAGES, command="soak fabric", in_ci=False)
+PART = Part(weight=Weight.HEAVY, packages=OVN_PACKAGES, command="soak fabric", tier=Tier.LONG)
 
 
 class _OvnBond(OvnPair, Bond):

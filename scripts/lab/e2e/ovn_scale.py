@@ -13,10 +13,10 @@ from ..fabric import Fabric
 from ..gateway import Gateway
 from ..netns import Lab, run_ahead, wait_until
 from ..ovn import OVN_PACKAGES, Programs
-from ..parts import Part, Weight
+from ..parts import Part, Tier, Weight
 from ..report import Report
 
-PART = Part(weight=Weight.HEAVY, packages=OVN_PACKAGES, command="soak fabric", in_ci=False)
+PART = Part(weight=Weight.HEAVY, packages=OVN_PACKAGES, command="soak fabric", tier=Tier.LONG)
 _VNIS, _MACS_PER_VNI, _HYPERVISORS = 1000, 100, 10
 _RATIO = 12
 # So many fit in an argument of ovsdb-client.
@@ -56,7 +56,7 @@ def _measure(report: Report, count: int) -> dict[str, float]:
         gateway.wait_programmed()
         before, macs = _usage(gateway), count * _MACS_PER_VNI
         link.symlink_to(socket)
-        converged = wait_until(lambda: gateway.json("fabric", check=False).get("remoteMacCount") == macs, 300, count / 4000)
+        converged = wait_until(lambda: gateway.read("fabric", check=False).get("remoteMacCount") == macs, 300, count / 4000)
         after = _usage(gateway)
         report.check(f"{count} VNIs: the gateway knows {macs} MACs", converged, gateway.said("status")[:2000])
         return {unit: after[unit] - before[unit] for unit in after}

@@ -45,10 +45,10 @@ def run(report: Report) -> None:
             "vlanLinks": [{"gatewayBridge": "gw", "vid": 100, "bridge": "web"}]}))
 
         def state() -> str:
-            return json.dumps(gateway.json("fabric", check=False))
+            return json.dumps(gateway.read("fabric", check=False))
 
         def macs() -> object:
-            return gateway.json("fabric", check=False).get("remoteMacCount")
+            return gateway.read("fabric", check=False).get("remoteMacCount")
 
         def says(claim: str, text: str) -> None:
             report.check(claim, wait_until(lambda: text in state(), PATIENCE, 0.1), state())

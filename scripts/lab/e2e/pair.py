@@ -194,7 +194,7 @@ class Pair:
 
         def one():
             found[:] = [name for name in GATEWAYS if self.gateways[name].daemon.poll() is None
-                        and any(port.get("forwardingVids") for port in self.gateways[name].json("ports")["ports"])]
+                        and any(port.get("forwardingVids") for port in self.gateways[name].read("ports")["ports"])]
             return len(found) == 1
         return found[0] if wait_until(one, seconds, 0.05) else None
 

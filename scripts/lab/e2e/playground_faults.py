@@ -3,12 +3,12 @@
 import re
 
 from ..netns import Lab
-from ..parts import Part
+from ..parts import Part, Tier
 from ..play.faults import KINDS
 from ..report import Report
 from .playground import Playground
 
-PART = Part(command="soak operate", in_ci=False)
+PART = Part(command="soak operate", tier=Tier.LONG)
 STATUS = "sluice status --all-hosts"
 # A command, and a pattern for its output. GATEWAY is the place of the fault.
 EVIDENCE = {"silent-trunk": (STATUS, "== GATEWAY ==.*TRUNK_SILENT"),

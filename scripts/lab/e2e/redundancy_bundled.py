@@ -8,11 +8,11 @@ import types
 
 from ..foreign import OpenVswitch
 from ..netns import wait_until
-from ..parts import Part, Weight
+from ..parts import Part, Tier, Weight
 from .pair import GATEWAYS, Pair
 from .redundancy_lease import judge_planned, play, steady
 
-PART = Part(weight=Weight.LONGEST, command="soak mlag", in_ci=False)
+PART = Part(weight=Weight.LONGEST, command="soak mlag", tier=Tier.LONG)
 SYSTEM = "02:00:00:00:00:01"
 
 

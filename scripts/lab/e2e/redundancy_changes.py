@@ -13,12 +13,12 @@ import time
 from collections.abc import Callable
 
 from ..netns import LabError, wait_until
-from ..parts import Part
+from ..parts import Part, Tier
 from ..report import Report
 from .pair import GATEWAYS, VID, WITNESS, Pair
 from .redundancy_lease import lead, play
 
-PART = Part(command="bench cluster", in_ci=False)
+PART = Part(command="bench cluster", tier=Tier.LONG)
 LINKS = int(os.environ.get("SLUICE_LAB_LINKS", "4094"))
 ROUNDS = int(os.environ.get("SLUICE_LAB_ROUNDS", "3"))
 TARGET = 1.5

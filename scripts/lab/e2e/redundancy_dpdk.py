@@ -74,7 +74,7 @@ class Network:
 
 def _partner(gateway):
     """What the status says of the partner."""
-    conditions = gateway.json("status", check=False).get("conditions", [])
+    conditions = gateway.read("status", check=False).get("conditions", [])
     return next((one.get("message", "") for one in conditions if one["reason"] == "LAG_PARTNER"), "")
 
 

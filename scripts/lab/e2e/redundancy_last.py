@@ -9,14 +9,14 @@ import os
 import time
 
 from ..netns import wait_until
-from ..parts import Part, Weight
+from ..parts import Part, Tier, Weight
 from ..timers import LEASE_SECONDS
 from .pair import GATEWAYS, Pair
 from .redundancy_joined import Joined
 from .redundancy_lease import LASTS
 from .redundancy_mlag import Bond
 
-PART = Part(weight=Weight.HEAVY, command="soak last", in_ci=False)
+PART = Part(weight=Weight.HEAVY, command="soak last", tier=Tier.LONG)
 ALL = os.environ.get("SLUICE_LAB_PAIRS") == "all"
 _MODES = {"lease": Pair, "mlag": Bond, "stp-transparent": Joined}
 _LASTING = {"is dead": Pair.kill, "has no trunk": Pair.unplug, "is drained": Pair.drain,

@@ -3,12 +3,12 @@
 import os
 import re
 
-from ..parts import Part, Weight
+from ..parts import Part, Tier, Weight
 from ..report import Report
 from .leaf_spine_faults import Campaign, all_faults
 from .leaf_spine_network import LeafSpine
 
-PART = Part(weight=Weight.LONGEST, command="soak leaf-spine", in_ci=False)
+PART = Part(weight=Weight.LONGEST, command="soak leaf-spine", tier=Tier.LONG)
 
 
 def run(report: Report) -> None:

@@ -9,11 +9,11 @@ import random
 
 from ..gateway import Gateway
 from ..netns import Lab, run as execute, wait_until
-from ..parts import Part
+from ..parts import Part, Tier
 from ..tally import Place, Tally, Way
 from .redundancy_ring import VID, Classic
 
-PART = Part(command="soak tree", in_ci=False)
+PART = Part(command="soak tree", tier=Tier.LONG)
 SWITCHES = ("sw1", "sw2", "sw3")
 GATEWAY = "gw"
 ROUNDS = int(os.environ.get("SLUICE_LAB_ROUNDS", "3"))

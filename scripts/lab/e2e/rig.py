@@ -142,7 +142,7 @@ class Rig:
         return self.report.check(claim, not found, found)
 
     def _counts(self):
-        accounting = self.gateway.json("drops", "--accounting", check=False)
+        accounting = self.gateway.read("accounting", check=False)
         consumed = {(entry["protocol"], object_name(entry.get("port", ""))):
                     int(entry.get("frames", 0))
                     for entry in accounting.get("consumed", [])}

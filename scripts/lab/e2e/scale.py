@@ -56,7 +56,7 @@ def run(report):
         _forward(report, rig, "t2", "t1", None)
 
         def entries():
-            return rig.gateway.json("status", check=False).get("macTable", {}).get("entries")
+            return rig.gateway.read("status", check=False).get("macTable", {}).get("entries")
         report.check("every bridge learned one station on each side",
                      wait_until(lambda: entries() == str(2 * len(VIDS)), PATIENCE, 0.1), f"{entries()} entries")
         line = rig.gateway.accounting()

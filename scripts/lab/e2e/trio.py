@@ -144,7 +144,7 @@ class Trio:
         """Waits until the port of a gateway's guest forwards."""
         def forwards():
             return any(object_name(port["name"]) == f"p-{gateway.name}" and port.get("state") == "STATE_FORWARDING"
-                       for port in gateway.json("ports").get("ports", []))
+                       for port in gateway.read("ports").get("ports", []))
         return wait_until(forwards, PATIENCE, 0.05)
 
     def leader(self):

@@ -15,14 +15,14 @@ from unittest import mock
 
 from .. import netns
 from ..netns import LabError, wait_until
-from ..parts import Part
+from ..parts import Part, Tier
 from ..report import Report
 from ..tally import Tally
 from ..witness import Witness
 from ..writer import Writer, missing
 from .pair import COMPUTE, GATEWAYS, WITNESS, Pair
 
-PART = Part(command="soak upgrade", in_ci=False)
+PART = Part(command="soak upgrade", tier=Tier.LONG)
 _PATIENCE = 180.0  # seconds for anything that should happen
 _CONFLICT = 4  # exit code of UPGRADE_REQUIRED
 _ANSWERED = (0, 12)  # exit codes of a complete result, without and with warnings

@@ -3,7 +3,7 @@
 import unittest
 
 from lab.e2e import catalog
-from lab.parts import Part
+from lab.parts import Part, Tier
 
 
 class CatalogTest(unittest.TestCase):
@@ -12,7 +12,7 @@ class CatalogTest(unittest.TestCase):
         cls.parts = catalog.discover()
 
     def test_parts_are_found_and_shared_modules_are_not(self):
-        self.assertLessEqual({"demo", "tags", "chaos_lease"}, set(self.parts))
+        self.assertLessEqual({"demo", "chaos_lease"}, set(self.parts))
         self.assertFalse({"rig", "chaos", "aftermath", "catalog"} & set(self.parts))
 
     def test_each_part_runs_or_is_listed(self):
@@ -24,6 +24,9 @@ class CatalogTest(unittest.TestCase):
         families = {name.partition("_")[0] for name in self.parts if "_" in name} - {"chaos", "openstack"}
         self.assertLessEqual(families, {name.partition("_")[0] for name in catalog.select(self.parts)})
 
+    def test_ci_repeats_only_the_demo(self):
+        self.assertEqual(catalog.select(self.parts).keys() & catalog.select(self.parts, "ci").keys(), {"demo"})
+
     def test_a_part_outside_ci_needs_a_command(self):
         with self.assertRaises(ValueError):
-            Part(in_ci=False)
+            Part(tier=Tier.LONG)

@@ -27,6 +27,13 @@ class PartsTest(unittest.TestCase):
         self.assertEqual((counts, code), ((3, 0, 3), 0))
         self.assertTrue(output.endswith("\n3 passed, 0 failed, 3 skipped\n"), output)
 
+    def test_output_is_shown_for_a_failure_a_skip_or_on_request(self):
+        scripts = {"good": r"print('quiet\n  skipped this: why\n2 passed, 0 failed, 1 skipped')",
+                   "bad": r"print('loud\n1 passed, 1 failed')"}
+        self.assertRegex(run(scripts, jobs=1)[2], r"^  skipped this: why\n\[1/2\] good: 2 passed, 1 skipped, .* of CPU\n"
+                                                  r"loud\n\[2/2\] bad: 1 passed, 1 failed, ")
+        self.assertIn("quiet", run(scripts, verbose=True)[2])
+
     def test_a_part_that_would_pass_the_second_time_fails_the_run(self):
         runs = self.folder / "runs"
         script = f"""
