@@ -13,6 +13,7 @@ import sys
 
 from . import demo_cluster, demo_redundancy, netns
 from .demo_report import DemoReport
+from .expectations import is_empty
 from .gateway import describe_mac
 from .netns import PATIENCE, Lab, LabError, run
 from .parts import Part, Weight
@@ -345,10 +346,9 @@ def _removal(report, network):
     report.title("Clean removal")
     lab = network.lab
     network.apply(NOTHING, "--prune")
-    report.check("`sluice apply --prune` of an empty site leaves no port and no MAC on any host",
-                 netns.wait_until(lambda: not any(
-                     gateway.macs() or gateway.read("ports").get("ports")
-                     for gateway in network.gateways.values()), PATIENCE))
+    report.eventually("`sluice apply --prune` of an empty site leaves no port and no MAC on any host",
+                      lambda: [entry for gateway in network.gateways.values()
+                               for entry in gateway.macs() + gateway.read("ports").get("ports", [])], is_empty)
     codes = network.each(lambda gateway: gateway.stop())
     report.check("sluiced stops on SIGTERM with exit code 0 on every host",
                  set(codes.values()) == {0}, codes)

@@ -224,10 +224,10 @@ class Gateway:
         return {(condition["reason"], condition.get("object", "")) for condition
                 in self.read("status", check=False).get("conditions", [])}
 
-    def messages(self, reason=None):
-        """The messages of the conditions, or of those with one reason, as one text."""
-        return "\n".join(condition["message"] for condition in self.read("status", check=False).get("conditions", [])
-                         if reason in (None, condition["reason"]))
+    def conditions(self):
+        """[(reason, object, message)]. Unlike `reasons`, it fails if the daemon does not answer."""
+        return [(condition["reason"], condition.get("object", ""), condition["message"])
+                for condition in self.read("status").get("conditions", [])]
 
     def wait_reason(self, reason, there=True, seconds=20.0):
         """Waits until `sluice status` shows a reason, or no longer does."""

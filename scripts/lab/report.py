@@ -56,11 +56,12 @@ class Report:
         return passed
 
     def eventually(self, claim: str, probe: Callable[[], Any], holds: Callable[[Any], object] = bool, *,
-                   seconds: float = PATIENCE) -> bool:
+                   explain: Callable[[], object] | None = None, seconds: float = PATIENCE, every: float = 0.2) -> bool:
         """Checks a daemon's state: calls `probe` until its value `holds`, and shows the last value if none does.
 
-        A daemon that does not answer, or an answer that lacks a key, is asked again. Never use this for what must not
-        happen, such as a duplicate or a leak: a later look could miss it.
+        A daemon that does not answer, or an answer that lacks a key, is asked again, after pauses that grow to `every`.
+        `explain` is called only after a failure. Never use this for what must not happen, such as a duplicate or a leak:
+        a later look could miss it.
         """
         deadline, pause = time.monotonic() + seconds, 0.01
         while True:
@@ -73,9 +74,12 @@ class Report:
             except (LabError, LookupError, StopIteration) as error:
                 seen = f"{seen}\n{type(error).__name__}: {error}"
             if time.monotonic() >= deadline:
-                return self.check(claim, False, f"last seen: {seen}")
+                self.check(claim, False, f"last seen: {seen}")
+                if explain:
+                    self.block(textwrap.indent(str(explain()), "  "))
+                return False
             time.sleep(pause)
-            pause = min(pause * 1.5, 0.2)
+            pause = min(pause * 1.5, every)
 
     def skip(self, claim, why):
         """A check that could not be made. It counts as neither passed nor failed."""

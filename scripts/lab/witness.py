@@ -3,6 +3,7 @@
 import os
 import subprocess
 
+from .control import Control
 from .management import PEERS
 from .netns import LabError, run, run_ahead, wait_listening
 
@@ -17,6 +18,9 @@ class Witness:
         self.space = lab.namespace(name)
         self.address = management.attach(name, number, self.space)
         self.socket = lab.path(f"{name}.sock")
+        control = Control(self.socket)
+        lab.on_close(control.close)
+        self.read = control.get
         self.process = None
         self.start()
 

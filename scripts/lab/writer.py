@@ -46,5 +46,5 @@ class Writer:
 
 def missing(host: Gateway, bridges: Collection[str]) -> list[str]:
     """The bridges that the site of a host lacks."""
-    listed = host.cli("get", "bridges", "-o", "name", check=False).stdout.split()
-    return sorted(set(bridges) - {line.removeprefix("bridges/") for line in listed})
+    listed = host.read("bridges", check=False).get("resources", [])
+    return sorted(set(bridges) - {bridge["name"].removeprefix("bridges/") for bridge in listed})

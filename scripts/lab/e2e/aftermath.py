@@ -7,6 +7,7 @@ import time
 
 from .. import numbered
 from ..capture import Port
+from ..expectations import equals
 from ..netns import PATIENCE, run as execute, running_ahead, wait_until
 from ..wire import ETHERTYPE_IPV4, ETHERTYPE_IPV6, QUERIER, Frame
 from .pair import COMPUTE, GATEWAYS, REARMED_SECONDS, VID
@@ -54,7 +55,7 @@ def _missed(report, pair):
             (pair.segment, name), (pair.stations, "server"), (pair.stations, COMPUTE)))
         for station in (SILENT, UNWANTED):
             machine.send(numbered.frame(station, 0))
-        wait_until(lambda: numbered.address(UNWANTED) in pair.gateways[name].cli("fdb", "show").stdout, PATIENCE)
+        wait_until(lambda: pair.gateways[name].macs(mac=numbered.address(UNWANTED)), PATIENCE)
         learning("off")
         heal = pair.partition(old)
         announced = trunk.recorder.wait(_announces(SILENT), PATIENCE)
@@ -81,9 +82,9 @@ def _queried(report, pair, machine):
         frames = map(Frame.read, machine.recorder.routine.copy())
         return {frame.ethertype for frame in frames if frame.source.startswith(QUERIER)}
 
-    report.check("a guest of another host gets an IGMP and an MLD query",
-                 wait_until(lambda: families() == {ETHERTYPE_IPV4, ETHERTYPE_IPV6}, PATIENCE), families())
-    shown = pair.gateways[COMPUTE].cli("fdb", "show").stdout
+    report.eventually("a guest of another host gets an IGMP and an MLD query",
+                      families, equals({ETHERTYPE_IPV4, ETHERTYPE_IPV6}))
+    shown = str(pair.gateways[COMPUTE].macs())
     report.check("and its host does not learn their source", f"{QUERIER}:" not in shown, shown)
 
 
@@ -99,7 +100,7 @@ def _foreign(report, pair):
 
     def is_known_everywhere():
         numbered.speak(pair.stations, "server", ON_SEGMENT, VID)
-        return sends_to() and all(station in gateway.cli("fdb", "show").stdout for gateway in pair.gateways.values())
+        return sends_to() and all(gateway.macs(mac=station) for gateway in pair.gateways.values())
 
     for what, cause in (("drained", pair.drain), ("killed", pair.kill)):
         wait_until(pair.is_redundant, 30, 0.1)
@@ -111,7 +112,7 @@ def _foreign(report, pair):
         heir = pair.gateways[next(name for name in GATEWAYS if name != old)]
         heir.wait_reason("SINGLE_FAILURE")
         lost = {host.name: host.cli("events", "--mac", station).stdout for host in (heir, pair.gateways[COMPUTE])
-                if station not in host.cli("fdb", "show").stdout}
+                if not host.macs(mac=station)}
         report.check("and that one and the compute host still know the station", not lost, lost)
         undo()
 
@@ -137,8 +138,8 @@ def _blackholed(report, pair):
         time.sleep(REARMED_SECONDS)
         pair.management.hold_tcp(True)
         mend = pair.blackhole(name)
-        report.check(f"{name} has carrier on the underlay and reaches nobody: the other gateway takes over",
-                     wait_until(lambda: pair.holder() == heir.name, 20, 0.2), pair.gateways[name].log(10))
+        report.eventually(f"{name} has carrier on the underlay and reaches nobody: the other gateway takes over",
+                          pair.holder, equals(heir.name), explain=lambda: pair.gateways[name].log(10))
         has_forgotten = heir.wait_peers(name, state="STATE_DOWN", seconds=20)
         with contextlib.closing(Port(pair.segment, heir.name)) as trunk:
             mend()

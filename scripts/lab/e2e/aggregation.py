@@ -4,6 +4,7 @@ import json
 import socket
 import types
 
+from ..expectations import has, is_balanced
 from ..fabric import Station
 from ..foreign import OpenVswitch
 from ..gateway import Gateway
@@ -92,8 +93,7 @@ def _check(report, lab):
     report.check("Open vSwitch negotiates LACP and enables both members", net.wait_enabled(*both),
                  net.switch.appctl("lacp/show", "bond0") + gateway.cli("status", check=False).stdout)
     report.check("the trunk forwards", gateway.wait_link_up(2), gateway.cli("ports").stdout)
-    report.check("and the status names the partner", gateway.wait_reason("LAG_PARTNER"),
-                 gateway.cli("status", check=False).stdout)
+    report.eventually("and the status names the partner", gateway.conditions, has("LAG_PARTNER"))
     done = machine.ping_all(server, count=5)
     report.check("a machine pings a server in the VLAN, and no answer comes twice",
                  " 0% packet loss" in done.stdout and "DUP" not in done.stdout, done.stdout)
@@ -103,8 +103,7 @@ def _check(report, lab):
                  gateway.macs())
     for member in both:
         _lost(report, net, member)
-    total = gateway.accounting()
-    report.check("every frame is accounted for", total["difference"] == 0, total)
+    report.eventually("every frame is accounted for", gateway.accounting, is_balanced)
     # From now on silence alone takes the switch 90 s to notice.
     net.switch.vsctl("set", "port", "bond0", "other_config:lacp-time=slow")
     is_whole = net.wait_enabled(*both)
@@ -123,8 +122,8 @@ def _spread(report, net):
 
     def grown():
         return {name: count - before[name] for name, count in net.packets().items()}
-    report.check(f"{FLOWS} flows from {source.name} to {target.name} use both links",
-                 wait_until(lambda: min(grown().values()) > FLOWS // 2, PATIENCE), grown())
+    report.eventually(f"{FLOWS} flows from {source.name} to {target.name} use both links",
+                      grown, lambda seen: min(seen.values()) > FLOWS // 2)
 
 
 def _lost(report, net, member):

@@ -13,6 +13,7 @@ import tarfile
 from collections.abc import Iterator
 
 from ..capture import Port
+from ..expectations import contains
 from ..gateway import Gateway
 from ..management import API, Management
 from ..netns import PATIENCE, Lab, LabError, wait_until
@@ -243,8 +244,7 @@ def _text(report: Report, gateway: Gateway) -> None:
     gateway.apply(json.dumps({"bridges": [{"name": "db", "labels": {"password": 'hunter4 "hunter5"'}}]}))
     gateway.apply(json.dumps({"bridges": [{"name": "db", "labels": {"password": "hunter6"}}]}))
     audit = pathlib.Path(gateway.path("state/cluster/audit.log"))
-    report.check("the audit log escapes a direction override", wait_until(lambda: "a\\u202eb" in audit.read_text(), PATIENCE),
-                 audit.read_text())
+    report.eventually("the audit log escapes a direction override", audit.read_text, contains("a\\u202eb"))
     path = gateway.path("bundle.tar.gz")
     gateway.cli("support-bundle", path, "--config", gateway.node_file, timeout=120)
     with tarfile.open(path) as archive:

@@ -8,6 +8,7 @@ from scapy.layers.l2 import Ether
 from scapy.packet import Raw
 
 from ..capture import Port
+from ..expectations import equals
 from ..fabric import Station
 from ..netns import PATIENCE, inside, wait_until
 from ..parts import Part
@@ -115,8 +116,8 @@ def _labelled(report: Report, net: Overlay) -> None:
     def arrived() -> list[bytes]:
         return [seen.raw for seen in far.recorder.since(far_mark, "in") if seen.raw in frames]
 
-    report.check("MPLS frames reach vm5 unchanged; with `fragmentation: all`, one of full size too",
-                 wait_until(lambda: arrived() == frames, PATIENCE), [len(frame) for frame in arrived()])
+    report.eventually("MPLS frames reach vm5 unchanged; with `fragmentation: all`, one of full size too",
+                      arrived, equals(frames), explain=lambda: [len(frame) for frame in arrived()])
     ports = {Ether(seen.raw)[UDP].sport for seen in cable.since(mark) if seen.raw[-100:] in frames}
     report.check(f"{FLOWS} MPLS flows between two MACs have different UDP source ports", len(ports) >= FLOWS - 2, ports)
 
@@ -137,5 +138,5 @@ def _off(report: Report, net: Overlay, family: int) -> None:
         fragments = sum(frames for (reason, _), frames in drops.items() if reason == "tunnel_fragment")
         return ("mtu_exceeded", "@k-4") in drops and fragments == 2
 
-    report.check("with `fragmentation: off`, a full-size packet is mtu_exceeded and the kernel's two fragments are dropped",
-                 wait_until(are_counted, PATIENCE), gateway.drops())
+    report.eventually("with `fragmentation: off`, a full-size packet is mtu_exceeded and the kernel's two fragments are dropped",
+                      are_counted, explain=gateway.drops)

@@ -5,6 +5,7 @@ import json
 import time
 
 from ..capture import Port
+from ..expectations import equals, has, lacks
 from ..fabric import add_address
 from ..foreign import KernelBridge
 from ..netns import PATIENCE, wait_until
@@ -60,7 +61,7 @@ class Network:
         execute("ip", "-n", self.leg.namespace, "address", "del", prefix, "dev", "up0")
         self._apply(tunnels=[{"name": VTEP, "zone": "dc", "remote": self.leg.address(self.family), "bridges": ["web"]}])
         gateway = self.hosts[GATEWAYS[0]]
-        self.report.check("a VTEP that does not answer is reported", gateway.wait_reason("NEIGHBOR_UNRESOLVED"))
+        self.report.eventually("a VTEP that does not answer is reported", gateway.conditions, has("NEIGHBOR_UNRESOLVED"))
         add_address(self.leg.namespace, "up0", prefix)
         began = time.monotonic()
         is_back = gateway.wait_peers(VTEP, seconds=PATIENCE)
@@ -80,8 +81,8 @@ class Network:
     def with_the_group(self) -> None:
         self._switch("mcast_snooping", 1, "mcast_igmp_version", 3, "mcast_mld_version", 2, *QUERIER)
         self._apply(bridges=[{"name": "web", "vni": VNI, "floodGroup": self.group}])
-        self.report.check("the condition ends with the group",
-                          self.hosts[GATEWAYS[0]].wait_reason("FLOOD_GROUP_UNKNOWN", False))
+        self.report.eventually("the condition ends with the group",
+                               self.hosts[GATEWAYS[0]].conditions, lacks("FLOOD_GROUP_UNKNOWN"))
         self._stay_members("IGMPv3 or MLDv2")
         self._floods_arrive_once()
 
@@ -100,14 +101,13 @@ class Network:
         def passes() -> bool:
             payload = self._send(VTEP, BROADCAST)
             return server.wait(lambda frame: frame.payload.startswith(payload), 0.3) is not None
-        self.report.check(f"without {holder}, the VTEP's floods reach the server", wait_until(passes, 60))
+        self.report.eventually(f"without {holder}, the VTEP's floods reach the server", passes, seconds=60)
         self._floods_arrive_once()
 
     def left(self) -> None:
         self._apply(bridges=[{"name": "web", "vni": VNI}])
         self.report.check("every host leaves a group that is removed from the site", self._all_say(OLDER_LEAVE))
-        self.report.check("the switch forgets them", wait_until(lambda: self._members() == {VTEP}, PATIENCE, 0.2),
-                          self._members())
+        self.report.eventually("the switch forgets them", self._members, equals({VTEP}))
         for name, host in self.hosts.items():
             self.report.check(f"{name} has accounted for every frame",
                               wait_until(lambda host=host: host.accounting()["difference"] == 0, PATIENCE, 0.1))
@@ -115,8 +115,8 @@ class Network:
     def _stay_members(self, version: str) -> None:
         # Longer than unsolicited reports could keep a membership alive.
         time.sleep(FORGOTTEN_SECONDS + 3)
-        self.report.check(f"answers to queries in {version} keep every host a member",
-                          wait_until(lambda: self._members() == {VTEP, *self.hosts}, 2, 0.2), self._members())
+        self.report.eventually(f"answers to queries in {version} keep every host a member",
+                               self._members, equals({VTEP, *self.hosts}), seconds=2)
 
     def _floods_arrive_once(self) -> None:
         sent = {(source, to): self._send(source, to) for source in self.places for to in (BROADCAST, NOBODY)}

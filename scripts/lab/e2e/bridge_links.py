@@ -8,6 +8,7 @@ import types
 from typing import Any
 
 from ..capture import Port
+from ..expectations import has
 from ..fabric import Station
 from ..foreign import OpenVswitch
 from ..gateway import Gateway
@@ -175,7 +176,8 @@ def _fallback(report: Report, net: _Network, switch: OpenVswitch) -> None:
 def _static(report: Report, net: _Network, switch: OpenVswitch) -> None:
     report.title("A static LAG")
     net.gateway.apply(_site(lag=", lacp: static"))
-    report.check("a switch that still speaks LACP is reported", net.gateway.wait_reason("LAG_HEARS_LACP"), net.status())
+    report.eventually("a switch that still speaks LACP is reported",
+                      net.gateway.conditions, has("LAG_HEARS_LACP"), explain=net.status)
     # Without LACP, Open vSwitch receives on every link only in this mode.
     switch.vsctl("set", "port", "bond0", "lacp=off", "bond_mode=balance-slb")
     is_whole = "2 of 2 links" in net.gateway.said("status")

@@ -6,6 +6,7 @@ import pathlib
 import time
 from collections.abc import Iterator
 
+from ..expectations import has, lacks
 from ..netns import held_up, wait_until
 from ..parts import Part, Tier
 from ..report import Report
@@ -63,8 +64,8 @@ def _two_masters(report: Report, trio: Trio, mac: str, survivor: str) -> None:
         trio.guests[survivor].send(advert)
         time.sleep(0.5)
         return _is_behind(trio, mac, survivor)
-    report.check(f"only the router on {survivor} goes on: every host finds it there",
-                 wait_until(follows, FOLLOWS_WITHIN, 0), _places(trio, mac))
+    report.eventually(f"only the router on {survivor} goes on: every host finds it there",
+                      follows, explain=lambda: _places(trio, mac), seconds=FOLLOWS_WITHIN)
     copies = trio.exchange(frame(dst=mac, src=CLIENT), C, survivor)
     report.check("a client on the third host reaches it, and only it",
                  copies == {host: int(host == survivor) for host in (A, B)}, copies)
@@ -99,10 +100,10 @@ def _starved(report: Report, trio: Trio) -> None:
     with _held_asleep(learner):
         copies = trio.exchange(frame(dst=ALL, src=mac), A, B, C)
         report.check("stopped: frames from a new MAC still pass", copies == {B: 1, C: 1}, copies)
-        report.check("`sluice status` shows LEARNING_BEHIND", gateway.wait_reason("LEARNING_BEHIND"))
-    report.check("running again: every host learns the MAC",
-                 wait_until(lambda: _is_behind(trio, mac, A), FOLLOWS_WITHIN, 0.1), _places(trio, mac))
-    report.check("and the condition ends", gateway.wait_reason("LEARNING_BEHIND", there=False))
+        report.eventually("`sluice status` shows LEARNING_BEHIND", gateway.conditions, has("LEARNING_BEHIND"))
+    report.eventually("running again: every host learns the MAC",
+                      lambda: _is_behind(trio, mac, A), explain=lambda: _places(trio, mac), seconds=FOLLOWS_WITHIN)
+    report.eventually("and the condition ends", gateway.conditions, lacks("LEARNING_BEHIND"))
 
 
 def _apply(trio: Trio, site: str) -> None:
@@ -114,11 +115,11 @@ def _static_only(report: Report, trio: Trio) -> None:
     trio.exchange(frame(dst=ALL, src=FOREIGN), A, B, C)
     site = trio.site.replace(f"name: p-{A},", f"name: p-{A}, staticMacsOnly: true, floodUnknownUnicast: false,")
     _apply(trio, f"{site}staticMacs: [{{bridge: web, mac: '{OWN}', port: p-{A}}}]\n")
-    report.check("`staticMacsOnly`: every host forgets what the port had learned",
-                 wait_until(lambda: not any(_places(trio, FOREIGN).values()), 10, 0.1), _places(trio, FOREIGN))
+    report.eventually("`staticMacsOnly`: every host forgets what the port had learned",
+                      lambda: _places(trio, FOREIGN), lambda seen: not any(seen.values()), seconds=10)
     trio.guests[A].send(frame(dst=ALL, src=FOREIGN))
-    report.check("that MAC is dropped now", wait_until(
-        lambda: "source_not_static" in trio.gateways[A].cli("drops").stdout, 10, 0.1))
+    report.eventually("that MAC is dropped now",
+                      lambda: "source_not_static" in trio.gateways[A].cli("drops").stdout, seconds=10)
     copies = trio.exchange(frame(dst=ALL, src=OWN), A, B, C)
     report.check("the static MAC passes", copies == {B: 1, C: 1}, copies)
     copies = trio.exchange(frame(dst=NOBODY, src=CLIENT), C, B)

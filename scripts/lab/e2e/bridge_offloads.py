@@ -13,9 +13,10 @@ from scapy.layers.l2 import Ether
 from scapy.utils import checksum
 
 from .. import virtio
+from ..expectations import is_balanced
 from ..gateway import Gateway
 from ..guest import Guest
-from ..netns import PATIENCE, Lab, inside, wait_until, write_sysctl
+from ..netns import PATIENCE, Lab, inside, write_sysctl
 from ..netns import run as command
 from ..parts import Part, Tier
 
@@ -68,7 +69,7 @@ def run(report):
             gateway.wait_programmed()
             _frames(report, gateway, drivers)
             _tcp(report, lab, gateway, {name: guest.namespace for name, guest in guests.items()} | {"far": far})
-            report.check("every frame is accounted for", gateway.accounting()["difference"] == 0, gateway.accounting())
+            report.eventually("every frame is accounted for", gateway.accounting, is_balanced)
 
 
 def _ip(namespace, *lines):
@@ -158,8 +159,8 @@ def _frames(report, gateway, drivers):
                         seen.setdefault(name, []).append((virtio.HEADER.unpack_from(message)[:6], message[12:]))
             return seen == expected and all(gateway.drops().get(key, 0) - before.get(key, 0) == count
                                             for key, count in (dropped or {}).items())
-        report.check(claim, wait_until(is_done, PATIENCE, every=0.05),
-                     ({name: [(fields, len(frame)) for fields, frame in got[:3]] for name, got in seen.items()}, gateway.drops()))
+        report.eventually(claim, is_done, explain=lambda: (
+            {name: [(fields, len(frame)) for fields, frame in got[:3]] for name, got in seen.items()}, gateway.drops()))
 
     for name in drivers:
         hello = _finished(_packet("nobody", UDP(), DATA[:100], name))

@@ -182,7 +182,7 @@ def _vrrp(report: Report, master: EndHost, backup: EndHost, clients: tuple[EndHo
     def check(event: str, new: EndHost, old: EndHost) -> None:
         def has_changed() -> bool:
             return all(new.has(vip) and not old.has(vip) for vip in (PLAIN_VIP, VIRTUAL_VIP))
-        report.check(f"{event}: {new.name} is the only master", wait_until(has_changed, PATIENCE, 0.2))
+        report.eventually(f"{event}: {new.name} is the only master", has_changed)
         for client in clients:
             is_reached = all(client.reaches(vip) for vip in (PLAIN_VIP, VIRTUAL_VIP))
             found = [client.resolves(vip) for vip in (PLAIN_VIP, VIRTUAL_VIP) * 2]
@@ -210,8 +210,8 @@ def _slaac(report: Report, pair: Pair, router: EndHost, vm: EndHost) -> None:
     with router.running("radvd", "--nodaemon", "--logmethod", "stderr", "--config", router.file("radvd.conf", RADVD),
                         "--pidfile", router.lab.path("radvd.pid")):
         vm.sysctl({"ipv6/conf/eth0/disable_ipv6": 0})
-        report.check("the VM gets a SLAAC address, which passes duplicate address detection",
-                     wait_until(has_address, PATIENCE, 0.2), vm.ip("-6", "address", "show"))
+        report.eventually("the VM gets a SLAAC address, which passes duplicate address detection",
+                          has_address, explain=lambda: vm.ip("-6", "address", "show"))
         report.check("it has a default route from radvd, and reaches beyond it",
                      has_default_route() and vm.reaches(BEYOND), vm.ip("-6", "route", "show"))
         before = _answers(pair, COMPUTE)

@@ -8,7 +8,8 @@ import time
 from unittest import mock
 
 from .. import timers
-from ..netns import LabError, wait_until
+from ..expectations import contains
+from ..netns import LabError
 from .trio import NAMES, Trio
 
 SKEW = ("CLOCK_SKEW", f"members/{NAMES[0]}")
@@ -46,8 +47,8 @@ def run(report):
         clock.boot("+400d")
         first.cli("cluster", "init")
         clock.set("+0")
-        report.check("a founder's certificate from the future is renewed once its clock is corrected",
-                     wait_until(lambda: _has_current_certificate(first), 30, 0.1), first.log())
+        report.eventually("a founder's certificate from the future is renewed once its clock is corrected",
+                          lambda: _has_current_certificate(first), explain=first.log)
         if timers.FAILOVER:
             first.apply(json.dumps({"failover": timers.FAILOVER}))
         trio.form()
@@ -55,15 +56,15 @@ def run(report):
                      first.said("cluster", "hash"))
 
         clock.boot("+400d")
-        report.check("after a boot 400 days ahead, every member names that clock and misses nobody",
-                     wait_until(lambda: all(_blames_only_the_clock(gateway) for gateway in trio), 30, 0.1),
-                     trio.each(lambda gateway: gateway.reasons()))
-        told = wait_until(lambda: "the clock of gw-a is 400 d ahead" in first.said("cluster", "status"), 30, 0.1)
-        report.check("cluster status says how wrong it is", told, first.said("cluster", "status"))
+        report.eventually("after a boot 400 days ahead, every member names that clock and misses nobody",
+                          lambda: all(_blames_only_the_clock(gateway) for gateway in trio),
+                          explain=lambda: trio.each(lambda gateway: gateway.reasons()))
+        report.eventually("cluster status says how wrong it is", lambda: first.said("cluster", "status"),
+                          contains("the clock of gw-a is 400 d ahead"))
 
         clock.set("+0")
-        report.check("the cluster is healthy once the clock is corrected",
-                     wait_until(lambda: all(_is_healthy(gateway) for gateway in trio), 30, 0.1), first.cluster())
+        report.eventually("the cluster is healthy once the clock is corrected",
+                          lambda: all(_is_healthy(gateway) for gateway in trio), explain=first.cluster)
         done = trio.remote(NAMES[0], "get", "bridges", files=trio.certificate("robot", "viewer"))
         report.check("and a remote client accepts that gateway's certificate", done.returncode == 0, done.stderr)
 

@@ -126,5 +126,5 @@ def _partition(report, trio):
         tables.update({gateway.name: {entry["mac"] for entry in gateway.macs(bridge="web")}
                        for gateway in trio})
         return tables[a] == tables[b] == tables[c]
-    report.check("the tables of all three have the same stations", wait_until(same, 30, 0.2),
-                 {name: len(table) for name, table in tables.items()})
+    report.eventually("the tables of all three have the same stations",
+                      same, explain=lambda: {name: len(table) for name, table in tables.items()})

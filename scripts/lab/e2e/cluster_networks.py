@@ -2,6 +2,7 @@
 
 import json
 
+from ..expectations import equals
 from ..management import DEVICE, PEERS, Management
 from ..netns import PATIENCE, wait_until
 from ..netns import run as command
@@ -38,12 +39,12 @@ def run(report):
     with TwoNetworks(report) as pair:
         pair.form()
         first = pair.gateways[GATEWAYS[0]]
-        report.check("every member has two addresses", wait_until(pair.is_whole, 30, 0.2), first.said("status"))
+        report.eventually("every member has two addresses", pair.is_whole, explain=lambda: first.said("status"))
         _fail(report, pair, pair.management, "red")
         _boot_without_an_address(report, pair)
         for name in pair.management.addresses:
             pair.management.heal(name)
-        report.check("the network returns, and the condition ends", wait_until(pair.is_whole, 30, 0.2), first.said("status"))
+        report.eventually("the network returns, and the condition ends", pair.is_whole, explain=lambda: first.said("status"))
         _fail(report, pair, pair.second, "blue")
 
 
@@ -56,14 +57,15 @@ def _fail(report, pair, network, bridge):
     forwarder, before = pair.holder(), first.reasons()
     for name in network.addresses:
         network.cut(name)
-    report.check(f"{network.network}.0/24 fails: both gateways report the paths to both other members",
-                 wait_until(lambda: len(_lost(first)) == len(_lost(second)) == 2, 30, 0.2), first.said("status"))
+    report.eventually(f"{network.network}.0/24 fails: both gateways report the paths to both other members",
+                      lambda: len(_lost(first)) == len(_lost(second)) == 2, explain=lambda: first.said("status"))
     report.check("nothing else is reported, and the forwarder stays",
                  wait_until(lambda: {reason for reason, _ in first.reasons() - before} == {LOST}, PATIENCE, 0.2)
                  and forwarder and pair.holder() == forwarder, first.said("status"))
     second.apply(json.dumps({"bridges": [{"name": bridge}]}))
-    report.check("a change reaches every member",
-                 wait_until(lambda: first.cli("cluster", "hash", check=False).returncode == 0, PATIENCE, 0.2), first.cluster())
+    report.eventually("a change reaches every member",
+                      lambda: first.cli("cluster", "hash", check=False).returncode, equals(0),
+                      explain=first.cluster)
     relayed = first.cli("ports", "--host", second.name, check=False)
     report.check("a read is relayed", f"p-{second.name}" in relayed.stdout, relayed.stderr)
 
@@ -73,7 +75,7 @@ def _boot_without_an_address(report, pair):
     witness.kill()
     command("ip", "-n", witness.space, "address", "flush", "dev", DEVICE)
     witness.start()
-    report.check("the witness restarts without its first address, and takes part by the second",
-                 wait_until(lambda: first.cli("cluster", "hash", check=False).returncode == 0 and pair.is_redundant(), 30, 0.2),
-                 first.said("status"))
+    report.eventually("the witness restarts without its first address, and takes part by the second",
+                      lambda: first.cli("cluster", "hash", check=False).returncode == 0 and pair.is_redundant(),
+                      explain=lambda: first.said("status"))
     command("ip", "-n", witness.space, "address", "add", f"{witness.address}/24", "dev", DEVICE)

@@ -4,6 +4,7 @@ import itertools
 import shutil
 
 from ..capture import Port
+from ..expectations import has
 from ..netns import LabError, wait_until
 from .tags import frame, q
 from .trio import NAMES, VNI, Trio
@@ -28,8 +29,8 @@ def run(report):
         _apply(first, trio.site.replace("web", "blue") + LINK, "--prune")
         report.check("the new tenant works between the hosts that know of it", _joined(trio, A, B))
         _apart(report, trio, C, A, f"while {C} has no management")
-        named = wait_until(lambda: ("REUSE_WAITING", f"hosts/{C}") in first.reasons(), 30, 0.2)
-        report.check("status names the host and the VNI", named and f"VNI {VNI}" in first.said("status"), first.said("status"))
+        report.eventually("status names the host and the VNI", first.conditions,
+                          lambda seen: has("REUSE_WAITING", f"hosts/{C}")(seen) and has("REUSE_WAITING", f"VNI {VNI}")(seen))
 
         first.kill()
         trio.management.cut(A)

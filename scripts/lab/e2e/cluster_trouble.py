@@ -5,6 +5,7 @@ import os
 import pathlib
 
 from ..disk import Disk
+from ..expectations import equals, has, lacks
 from ..netns import PATIENCE, wait_until
 from ..parts import IS_THOROUGH
 from .tags import frame
@@ -48,8 +49,8 @@ def _nearly_full(report, trio, disk):
                  f"exit code {asked.returncode}: {asked.stdout}{asked.stderr}")
     through = trio.gateways["gw-a"].cli("apply", "-f", "-", text=BRIDGE % "through", check=False)
     report.check("asked of another member, it is made", through.returncode in (0, 7), through.stderr)
-    report.check("and the member follows", wait_until(lambda: third.cli(
-        "get", "bridges/through", check=False).returncode == 0, PATIENCE, 0.1))
+    report.eventually("and the member follows",
+                      lambda: third.cli("get", "bridges/through", check=False).returncode, equals(0))
 
 
 def _full(report, trio, disk):
@@ -73,10 +74,10 @@ def _full(report, trio, disk):
     report.check("when there is space again it catches up without a restart", back,
                  third.cli("status", check=False).stdout)
     # A write from before the disk was emptied may close the store once more.
-    report.check("accepts changes", wait_until(lambda: third.cli(
-        "apply", "-f", "-", text=BRIDGE % "space", check=False).returncode in (0, 7), 60, 0.2), third.said("status"))
-    report.check("says nothing of the store any more",
-                 third.wait_reason("STORE_UNAVAILABLE", there=False, seconds=30))
+    report.eventually("accepts changes",
+                      lambda: third.cli("apply", "-f", "-", text=BRIDGE % "space", check=False).returncode,
+                      lambda seen: seen in (0, 7), explain=lambda: third.said("status"), seconds=60)
+    report.eventually("says nothing of the store any more", third.conditions, lacks("STORE_UNAVAILABLE"))
     report.check("and every member has the same state", trio.hashes_equal())
 
 
@@ -140,13 +141,11 @@ def _site_file_full(report, trio):
     done = second.cli("apply", "-f", "-", text=document, check=False)
     report.check("the disk of the site file is full: a change is made nevertheless, since the file is "
                  "a copy", done.returncode in (0, 7), done.stderr)
-    report.check("and status says STATE_NOT_WRITABLE", second.wait_reason("STATE_NOT_WRITABLE"),
-                 second.cli("status", check=False).stdout)
+    report.eventually("and status says STATE_NOT_WRITABLE", second.conditions, has("STATE_NOT_WRITABLE"))
     disk.empty()
     second.cli("apply", "-f", "-", text=BRIDGE % "again", check=False)
-    report.check("with space again the next change is copied, and status is silent",
-                 second.wait_reason("STATE_NOT_WRITABLE", there=False),
-                 second.cli("status", check=False).stdout)
+    report.eventually("with space again the next change is copied, and status is silent",
+                      second.conditions, lacks("STATE_NOT_WRITABLE"))
     copy = pathlib.Path(second.site_file)
     wait_until(lambda: "again" in copy.read_text(encoding="utf-8"), PATIENCE, 0.1)
     text = copy.read_text(encoding="utf-8")

@@ -5,6 +5,7 @@ import os
 import signal
 import subprocess
 
+from ..expectations import is_balanced
 from ..netns import PATIENCE, run as run_command
 from ..netns import wait_until
 from .rig import Rig
@@ -116,8 +117,7 @@ def _vanishing(report, rig):
     outcome = rig.play(("t1", frame(q(10))))
     report.check("the others forward as before", outcome.copies == {"a1": [frame()]},
                  outcome.differences({"a1": [frame()]}, None, None))
-    line = gateway.accounting()
-    report.check("the accounting difference is 0", line["difference"] == 0, line)
+    report.eventually("the accounting difference is 0", gateway.accounting, is_balanced)
 
 
 def _absent_interface(report):

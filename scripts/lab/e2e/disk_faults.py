@@ -37,7 +37,7 @@ def run(report):
     with _PairOnDisks(report) as pair:
         pair.form()
         pair.watch()
-        report.check("the pair is redundant", wait_until(pair.is_redundant, 30, 0.2))
+        report.eventually("the pair is redundant", pair.is_redundant)
         first = pair.streams.mark()
         if can_freeze():
             _hung_gateway(report, pair)
@@ -92,7 +92,7 @@ def _full_witness(report, pair):
     _add_bridges(backup, "f" * 50, 2000)
     report.check("with no space its store closes", _shows(backup, "MEMBER_STORE_UNAVAILABLE", subject), backup.reasons())
     pair.drain(forwarder.name)()
-    report.check("a drain and an undrain are committed without it", wait_until(pair.is_redundant, 30, 0.2), backup.reasons())
+    report.eventually("a drain and an undrain are committed without it", pair.is_redundant, explain=backup.reasons)
     pair.kill(backup.name)
     report.check("it still arbitrates, under an assignment that it could not store",
                  pair.flows() and pair.forwarder() == forwarder.name)

@@ -4,6 +4,7 @@ docs/operate/recovery.md, with its remedy."""
 import os
 import shutil
 
+from ..expectations import has
 from ..netns import PATIENCE, wait_until
 from .pair import GATEWAYS, WITNESS, Pair, site
 
@@ -22,8 +23,7 @@ def run(report):
         wait_until(pair.is_redundant, 30, 0.2)
         keeper, other = (pair.gateways[name] for name in GATEWAYS)
         _diverge(report, pair, keeper, other)
-        report.check("it keeps running, and reports LOG_DIVERGED", keeper.wait_reason("LOG_DIVERGED", seconds=40),
-                     keeper.reasons())
+        report.eventually("it keeps running, and reports LOG_DIVERGED", keeper.conditions, has("LOG_DIVERGED"), seconds=40)
         report.check("the other gateway names it, and forwards alone", other.wait_reason("MEMBER_STORE_UNAVAILABLE")
                      and wait_until(lambda: pair.holder() == other.name, PATIENCE, 0.2), other.reasons())
 

@@ -9,6 +9,7 @@ from typing import Any
 
 from .. import timers
 from ..bgp import Router
+from ..expectations import equals
 from ..fabric import Fabric, join
 from ..gateway import TIMED_OUT, Gateway
 from ..netns import PATIENCE, LabError, run, wait_until
@@ -57,18 +58,17 @@ def is_up(gateway: Gateway) -> bool:
 
 
 def wait_up(gateway: Gateway) -> None:
-    if not wait_until(lambda: is_up(gateway), 2 * PATIENCE, 0.3):
+    if not wait_until(lambda: is_up(gateway), 2 * PATIENCE, 0.1):
         raise LabError(f"EVPN is not up on {gateway.name}: {gateway.said('fabric')}\n{gateway.log()}")
 
 
 def remote_macs(gateway: Gateway) -> dict[str, list[str]]:
-    return {entry["mac"]: entry["vteps"] for entry in gateway.json("fabric", "macs").get("macs", [])}
+    return {entry["mac"]: entry["vteps"] for entry in gateway.read("fabricEntries", kind="KIND_REMOTE_MACS").get("macs", [])}
 
 
 def expect(report: Report, claim: str, look: Callable[[], object], wanted: object) -> None:
     """Checks that `look` comes to return `wanted`."""
-    holds = wait_until(lambda: look() == wanted, PATIENCE, 0.2)
-    report.check(claim, holds, "" if holds else f"{look()} in place of {wanted}")
+    report.eventually(claim, look, equals(wanted), explain=lambda: f"wanted: {wanted}")
 
 
 class EvpnPair(FabricPair):

@@ -4,6 +4,7 @@ import fcntl
 import socket
 import struct
 
+from ..expectations import is_balanced
 from ..netns import PATIENCE, inside, wait_until
 from ..report import Report
 from .rig import Rig
@@ -29,8 +30,7 @@ def run(report: Report) -> None:
         rig.start(_SITE, 3)
         _first_frame(report, rig, rig.peers, "veth", "52:54:00:00:01:01")
         _first_frame(report, rig, rig.space, "tap", "52:54:00:00:01:02")
-        line = rig.gateway.accounting()
-        report.check("the accounting difference is 0", line["difference"] == 0, line)
+        report.eventually("the accounting difference is 0", rig.gateway.accounting, is_balanced)
 
 
 def _first_frame(report: Report, rig: Rig, namespace: str, port: str, mac: str) -> None:

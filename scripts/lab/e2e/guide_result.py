@@ -42,9 +42,9 @@ def _check_health(pair: Pair, gateway: Gateway, finished: float) -> None:
         return applied and gateway.cli("status", check=False).returncode == 0
 
     # The path MTU probe is the slowest: it repeats every 10 s, and a search takes as long again.
-    pair.report.check(f"{gateway.name} has probed the MTU of every path since the guide's last step",
-                      wait_until(is_measured, 2 * PATIENCE, 0.3), gateway.said("tunnels", "-o", "wide"))
-    pair.report.check(f"the status of {gateway.name} is then OK", wait_until(is_ok, PATIENCE, 0.3), gateway.said("status"))
+    pair.report.eventually(f"{gateway.name} has probed the MTU of every path since the guide's last step",
+                           is_measured, explain=lambda: gateway.said("tunnels", "-o", "wide"), seconds=2 * PATIENCE)
+    pair.report.eventually(f"the status of {gateway.name} is then OK", is_ok, explain=lambda: gateway.said("status"))
     too_large = {key: frames for key, frames in gateway.drops().items() if key[0] == "mtu_exceeded" and frames}
     pair.report.check(f"{gateway.name} has dropped nothing as too large", not too_large, too_large)
 

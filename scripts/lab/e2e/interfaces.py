@@ -12,6 +12,7 @@ import struct
 import time
 from collections.abc import Iterable
 
+from ..expectations import is_balanced
 from ..gateway import Gateway
 from ..netns import PATIENCE, Lab, wait_until
 from ..report import Report
@@ -75,7 +76,7 @@ class Scene:
                      {"server": Place(self.stations, "server", VID), "machine": Place(self.stations, "machine")})
 
     def open_interfaces(self) -> set[str]:
-        return {one["name"] for one in self.gateway.json("get", "interfaces")["interfaces"] if one["present"]}
+        return {one["name"] for one in self.gateway.read("interfaces")["interfaces"] if one["present"]}
 
 
 def run(report: Report) -> None:
@@ -101,8 +102,7 @@ def _judge(report: Report, scene: Scene, streams: Tally, first: int) -> None:
         outcome = streams.outcome(way, first, last)
         report.check(f"{way}: {outcome}", outcome.sent > 0 and outcome.lost == 0 and outcome.once,
                      f"{scene.gateway.drops()}\n{scene.vms.drops()}")
-    line = scene.gateway.accounting()
-    report.check("the accounting difference is 0", line["difference"] == 0, line)
+    report.eventually("the accounting difference is 0", scene.gateway.accounting, is_balanced)
 
 
 def _churn(report: Report, scene: Scene, streams: Tally) -> None:

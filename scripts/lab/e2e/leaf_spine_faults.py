@@ -143,8 +143,8 @@ class Campaign:
 
         self._check_traffic(fault.name)
         named = ", ".join(f"{alarm.reason} of {alarm.names} on {alarm.host}" for alarm in fault.alarms)
-        self._report.check(f"  status: {named or 'OK, because the routers hide the fault'}",
-                           wait_until(is_named, PATIENCE, 0.3), self._conditions())
+        self._report.eventually(f"  status: {named or 'OK, because the routers hide the fault'}",
+                                is_named, explain=self._conditions)
 
     def _check_healthy(self, when: str) -> bool:
         net = self._net

@@ -5,6 +5,7 @@ import time
 import types
 
 from ..capture import Port
+from ..expectations import is_balanced, is_empty
 from ..foreign import OpenVswitch
 from ..gateway import Gateway
 from ..netns import PATIENCE, Lab, run as execute, wait_until
@@ -77,8 +78,7 @@ def run(report):
         _new_link(report, site, switch)
         _trunk_and_access(report, site, switch)
         _guard(report, site, switch)
-        accounting = site.gateway.accounting()
-        report.check("every frame is accounted for", accounting["difference"] == 0, accounting)
+        report.eventually("every frame is accounted for", site.gateway.accounting, is_balanced)
 
 
 def _two_trunks(report, site):
@@ -124,8 +124,7 @@ def _trunk_and_access(report, site, switch):
 
     def states():
         return {port["name"]: port["state"] for port in site.gateway.read("ports")["ports"]}
-    report.check("`sluice ports` shows it",
-                 wait_until(lambda: states().get("accessPorts/a1") == "STATE_SHUT", PATIENCE), states())
+    report.eventually("`sluice ports` shows it", states, lambda seen: seen.get("accessPorts/a1") == "STATE_SHUT")
     report.check("the trunk goes on", site.passes("u1", "t1", [Tag(10)], [Tag(10)]), cuts)
 
 
@@ -142,8 +141,8 @@ def _guard(report, site, switch):
     report.check("a BPDU shuts a port with `bpduGuard`, and the message names the bridge that sent it",
                  address in shut.get("accessPorts/a1", ""), (shut, sender))
     site.gateway.apply(SITE)
-    report.check("without the guard the port opens",
-                 wait_until(lambda: not site.conditions("GUARD_SHUT"), _CLEARED_SECONDS, 0.05), site.conditions("GUARD_SHUT"))
+    report.eventually("without the guard the port opens",
+                      lambda: site.conditions("GUARD_SHUT"), is_empty, seconds=_CLEARED_SECONDS)
 
 
 def _new_link(report, site, switch):
@@ -159,5 +158,5 @@ def _new_link(report, site, switch):
     report.check("and no data ever left by it", not any(int(packets) for packets in sent), vlans)
     switch.vsctl("del-port", "phy", "t1")
     site.gateway.apply(SITE, "--prune")
-    report.check("without the link there is no cut",
-                 wait_until(lambda: not site.conditions("LOOP_CUT"), _CLEARED_SECONDS, 0.05), site.conditions("LOOP_CUT"))
+    report.eventually("without the link there is no cut",
+                      lambda: site.conditions("LOOP_CUT"), is_empty, seconds=_CLEARED_SECONDS)

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 from ..fabric import Station
 from ..gateway import Gateway, object_name
-from ..netns import PATIENCE, Lab, inside, wait_until, write_sysctl
+from ..netns import Lab, inside, wait_until, write_sysctl
 from ..netns import run as execute
 from ..report import Report
 
@@ -52,13 +52,13 @@ def run(report: Report) -> None:
             memberships.enter_context(_joined(guest))
             return bool(wait_until(lambda: any(map(has_groups, TRUNKS)), 1, 0.05))
 
-        if not report.check("the switch learns the guest's groups on one trunk", wait_until(join, PATIENCE), snooped()):
+        if not report.eventually("the switch learns the guest's groups on one trunk", join, explain=snooped):
             return
         old = next(object_name(port["name"]) for port in gateway.read("ports")["ports"] if port.get("forwardingVids"))
         new = next(trunk for trunk in TRUNKS if trunk != old)
         execute("ip", "-n", switch, "link", "set", old, "down")
-        report.check(f"{old} fails: the switch learns the IGMP and the MLD group on {new}",
-                     wait_until(lambda: has_groups(new), PATIENCE, 0.05), snooped())
+        report.eventually(f"{old} fails: the switch learns the IGMP and the MLD group on {new}",
+                          lambda: has_groups(new), explain=snooped)
         report.check("and takes no trunk for a router port", not snooped().get("router"), snooped())
 
 

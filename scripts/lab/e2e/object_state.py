@@ -1,9 +1,8 @@
 """Asks every member of a pair's cluster about the objects, ports and frames of one gateway."""
 
-import json
 from collections.abc import Iterable
 
-from ..netns import PATIENCE, wait_until
+from ..expectations import contains
 from .link_readiness import ask
 from .pair import COMPUTE, WITNESS, Pair
 
@@ -11,19 +10,16 @@ _NOT_ALLOWED = "has the role host"
 
 
 def _reasons(pair: Pair, member: str, name: str) -> list[str]:
-    status = json.loads(ask(pair, member, "get", name, "-o", "json").stdout or "{}").get("status", {})
+    status = pair.member(member).read(name).get("status", {})
     return [found["reason"] for found in status.get("conditions", [])]
 
 
 def expect(pair: Pair, name: str, reason: str, without: Iterable[str] = ()) -> None:
     """Checks that every member comes to show the condition `reason` on the object `name`."""
     members = {*pair.gateways, WITNESS} - set(without)
-    seen: dict[str, list[str]] = {}
-
-    def agree() -> bool:
-        seen.update({member: _reasons(pair, member, name) for member in members})
-        return all(reason in reasons for reasons in seen.values())
-    pair.report.check(f"every member shows {reason} on {name}", wait_until(agree, PATIENCE, 0.2), seen)
+    pair.report.eventually(f"every member shows {reason} on {name}",
+                           lambda: {member: _reasons(pair, member, name) for member in members},
+                           lambda seen: all(reason in reasons for reasons in seen.values()))
 
 
 def reach(pair: Pair, owner: str, other: str) -> None:
@@ -31,13 +27,10 @@ def reach(pair: Pair, owner: str, other: str) -> None:
     trunk = f"t-{owner}"
 
     def check(claim: str, member: str, command: str, words: str) -> None:
-        said: list[str] = []
-
-        def is_said() -> bool:  # a relayed call times out if the machine stalls
+        def said() -> str:  # a relayed call times out if the machine stalls
             done = ask(pair, member, *command.split())
-            said[:] = [done.stdout, done.stderr]
-            return words in done.stdout + done.stderr
-        pair.report.check(f"on {member}, {claim}", wait_until(is_said, PATIENCE, 0.2), said)
+            return done.stdout + done.stderr
+        pair.report.eventually(f"on {member}, {claim}", said, contains(words))
 
     for member in (other, WITNESS):
         check("`ports` finds the trunk of another host", member, f"ports {trunk} -o name", f"trunks/{trunk}\n")

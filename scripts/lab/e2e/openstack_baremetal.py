@@ -2,6 +2,7 @@
 
 import re
 
+from ..expectations import is_empty
 from ..netns import PATIENCE, wait_until
 from ..report import Report
 from .openstack_cloud import NETWORK_NODE, SOAK, Cloud, Machine, block
@@ -52,18 +53,18 @@ def _quiet(report: Report, cloud: Cloud, network: str, server: Machine, guest: M
         # Once Neutron's maintenance has seen the VLAN, it drops a network node that lacks its physical network.
         cloud.central.nbctl("ha-chassis-group-add-chassis", f"neutron-{network}", NETWORK_NODE, "1")
         return all(re.search(misplaced, vtep.ctl("list-remote-macs", network)) for vtep in cloud.vteps.values())
-    report.check("OVN tells both gateways that the server is behind the network node", wait_until(is_misplaced, PATIENCE, 0.5))
+    report.eventually("OVN tells both gateways that the server is behind the network node", is_misplaced)
     wait_until(cloud.is_redundant, PATIENCE, 0.2)
     old = cloud.holder()
     plug = cloud.unplug(old)
-    report.check("the other gateway takes over", wait_until(lambda: cloud.holder() not in (None, old), PATIENCE))
+    report.eventually("the other gateway takes over", cloud.holder, lambda seen: seen not in (None, old))
     report.check("a guest reaches the quiet server after the takeover", guest.reaches(server.address))
     plug()
     cloud.gateways[old].cli("set", f"bridges/{network}", f"ageing={_AGEING_SECONDS}s", "--owner", "neutron")
 
     def is_known() -> bool:
         return any(entry["mac"] == server.mac for gateway in cloud.gateways.values() for entry in gateway.macs())
-    report.check("the server's MAC ages", wait_until(lambda: not is_known(), _AGEING_SECONDS + PATIENCE, 1))
+    report.eventually("the server's MAC ages", is_known, is_empty, seconds=_AGEING_SECONDS + PATIENCE)
     report.check("a guest still reaches it", guest.reaches(server.address))
 
 

@@ -5,6 +5,7 @@ import re
 import subprocess
 from pathlib import Path
 
+from ..expectations import equals, is_empty
 from ..netns import PATIENCE, wait_until
 from ..neutron import START_SECONDS
 from ..report import Report
@@ -40,7 +41,7 @@ def run(report: Report) -> None:
         report.check("the connection is deleted: its link, bridge and ports in OVN are gone",
                      not cloud.links() and network["id"] not in json.dumps(cloud.objects("bridges"))
                      and "vtep" not in cloud.central.nbctl("show"), cloud.objects("bridges"))
-        report.check("and the server is cut off", wait_until(lambda: not server.ping(guest.address), PATIENCE))
+        report.eventually("and the server is cut off", lambda: server.ping(guest.address), is_empty)
         cloud.check_logs()
 
 
@@ -50,7 +51,7 @@ def _pinned(report: Report, cloud: Cloud, network: str) -> None:
         pin = cloud.central.nbctl("--if-exists", "get", "logical_switch", f"neutron-{network}", "other_config:requested-tnl-key")
         return [str(bridge["bridge"].get("vni")), pin.strip('"\n')]
     key = str(cloud.central.vni(f"neutron-{network}"))
-    report.check("the VNI is pinned on both sides to OVN's key", wait_until(lambda: vnis() == [key, key], PATIENCE, 0.5), vnis())
+    report.eventually("the VNI is pinned on both sides to OVN's key", vnis, equals([key, key]))
 
 
 def _dhcp(report: Report, cloud: Cloud, mtu: int) -> Machine:

@@ -16,7 +16,8 @@ from scapy.layers.inet import IP, UDP
 from scapy.layers.l2 import ARP, Dot1Q, Ether
 from scapy.packet import Raw
 
-from ..netns import PATIENCE, LabError, wait_until
+from ..expectations import has
+from ..netns import PATIENCE, LabError, inside, wait_until
 from ..netns import run as execute
 from ..parts import Part
 from ..report import Report
@@ -85,7 +86,8 @@ def _tshark(path: str, *fields: str, is_whole: bool = True) -> list[tuple[str, .
 
 def _on_wire(rig: Rig, wire: str) -> int:
     """Frames that have arrived at our end of a wire, as the kernel counts them."""
-    return int(json.loads(execute("ip", "-n", rig.peers, "-s", "-j", "link", "show", wire).stdout)[0]["stats64"]["rx"]["packets"])
+    with inside(rig.peers), open("/proc/thread-self/net/dev", encoding="ascii") as devices:
+        return next(int(row[2]) for row in map(str.split, devices) if row[0] == f"{wire}:")
 
 
 def _send(rig: Rig, count: int) -> int:
@@ -224,7 +226,7 @@ def _refusals(report: Report, rig: Rig) -> None:
     for process in running:
         process.kill()
         process.communicate()
-    report.check("clients that are killed leave no capture behind", wait_until(runs, PATIENCE))
+    report.eventually("clients that are killed leave no capture behind", runs)
     with open(rig.gateway.path("state/cluster/audit.log"), encoding="utf-8") as log:
         report.check("captures are in the audit log", any("Capture" in entry and "ports/t1" in entry for entry in log))
 
@@ -258,7 +260,7 @@ def _mirror(report: Report, rig: Rig) -> None:
     report.check("a mirror that takes nothing loses only its copies, and all are accounted for",
                  (arrived, counted, rig.gateway.accounting()["difference"]) == (1000, True, 0), rig.gateway.drops())
     _set(rig, "trunks/t1", "mirrorTo=mon9")
-    report.check("a missing interface is reported", rig.gateway.wait_reason("NOT_ACTIVE"), rig.gateway.reasons())
+    report.eventually("a missing interface is reported", rig.gateway.conditions, has("NOT_ACTIVE"))
     _set(rig, "trunks/t1", "mirrorTo=")
     rig.check("`mirrorTo=` ends the mirror", ("t1", tagged), {"a1": plain})
 

@@ -12,6 +12,7 @@ import shutil
 import subprocess
 from typing import Any
 
+from ..expectations import equals
 from ..netns import PATIENCE, Lab, inside, wait_until
 from ..parts import Part, Tier
 from ..report import Report
@@ -158,7 +159,7 @@ def _shut(me: _Operator) -> None:
     me.expect("ports p1", "p1 access admin-down web vm1")
     me.report.check("it passes nothing", not me.net.machine.reaches(me.net.server, wait=1))
     me.run("set accessPorts/p1 admin=up")
-    me.report.check("and passes frames once it is up", wait_until(lambda: me.net.machine.reaches(me.net.server), PATIENCE))
+    me.report.eventually("and passes frames once it is up", lambda: me.net.machine.reaches(me.net.server))
     habit = me.file("habit.yaml", _HABIT)
     code = me.on_terminal(f"apply -f {habit}", "n\n")
     me.report.check("on a terminal, a partial document unbinds no port without consent",
@@ -290,6 +291,6 @@ def _watch(me: _Operator) -> None:
     me.gateway.restart()
     wait_until(lambda: me.run("delete bridge second").returncode == 0, 30)
     expected = ["ADDED first", "ADDED second", "MODIFIED second", "DELETED first", "DELETED second"]
-    me.report.check("a watch shows each change of the selected objects, also after a restart of the daemon",
-                    wait_until(lambda: events() == expected, PATIENCE), path.read_text())
+    me.report.eventually("a watch shows each change of the selected objects, also after a restart of the daemon",
+                         events, equals(expected), explain=path.read_text)
     watch.terminate()

@@ -173,7 +173,7 @@ def _macs(report: Report, rig: Rig) -> None:
             rig.ports[wire].send(frame(src=FLAPPER))
             time.sleep(0.005)
         return ("pinned", "flapping") in _history(gateway, FLAPPER)
-    report.check("a MAC that flaps is pinned, and its history says so", wait_until(flaps, PATIENCE), _history(gateway, FLAPPER))
+    report.eventually("a MAC that flaps is pinned, and its history says so", flaps, explain=lambda: _history(gateway, FLAPPER))
 
 
 def _unknown_vlans(report: Report, rig: Rig) -> None:
@@ -210,9 +210,9 @@ def _storm(report: Report, rig: Rig) -> None:
                 if number % 200 == 0:
                     time.sleep(0.001)
     report.check(f"{STORM_MACS} MACs are learned while a reader stands still", entries() >= STORM_MACS, entries())
-    report.check("each is an event that is kept, or counted as missed",
-                 wait_until(lambda: _count_mac_events(gateway) - earlier == entries(), PATIENCE, 0.2),
-                 (_count_mac_events(gateway), earlier, entries()))
+    report.eventually("each is an event that is kept, or counted as missed",
+                      lambda: _count_mac_events(gateway) - earlier, lambda seen: seen == entries(),
+                      explain=lambda: (_count_mac_events(gateway), earlier, entries()))
     after = gateway.json("events", "--kind", "link")
     report.check("they push out no link event and no move",
                  after["events"] == before and not after["missed"]
@@ -222,8 +222,8 @@ def _storm(report: Report, rig: Rig) -> None:
                  "link is up" in shown and "mac events no longer kept" in shown, shown)
 
     slow.process.send_signal(signal.SIGCONT)
-    report.check("the reader goes on, and is told what it has missed",
-                 wait_until(lambda: any("missed" in record for record in slow.records()), 2 * PATIENCE, 0.2))
+    report.eventually("the reader goes on, and is told what it has missed",
+                      lambda: any("missed" in record for record in slow.records()), seconds=2 * PATIENCE)
     stop_process(slow.process.pid)
 
 

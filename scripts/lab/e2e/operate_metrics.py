@@ -19,6 +19,7 @@ from pathlib import Path
 
 from .. import timers
 from ..capture import Port
+from ..expectations import contains, equals, is_empty
 from ..fabric import Fabric
 from ..foreign import OpenVswitch
 from ..gateway import Gateway
@@ -231,7 +232,7 @@ def run(report: Report) -> None:
 
 
 def _holds(report: Report, prometheus: Prometheus, claim: str, query: str, expected: dict[str, float]) -> None:
-    report.check(claim, wait_until(lambda: prometheus.by_host(query) == expected, PATIENCE, 0.2), prometheus.by_host(query))
+    report.eventually(claim, lambda: prometheus.by_host(query), equals(expected))
 
 
 def _healthy(report: Report, prometheus: Prometheus) -> None:
@@ -244,7 +245,7 @@ def _healthy(report: Report, prometheus: Prometheus) -> None:
     _holds(report, prometheus, "no gateway has a warning or an error",
            'sum by (host) (sluice_conditions{severity!="info"})', {A: 0, B: 0})
     # Alerts lag behind the series by an evaluation.
-    report.check("and no alert fires", wait_until(lambda: not prometheus.unexplained(), PATIENCE, 0.2), prometheus.firing())
+    report.eventually("and no alert fires", prometheus.unexplained, is_empty, explain=prometheus.firing)
 
 
 def _faults(report: Report, site: Site, prometheus: Prometheus) -> None:
@@ -263,8 +264,8 @@ def _faults(report: Report, site: Site, prometheus: Prometheus) -> None:
         if report.check(f"{fault.what}: {fault.alert} fires for {fault.host}", annotations is not None, list(fired)):
             _diagnose(report, site, fault, annotations)
     # A stall raises SluiceWorkerStalled until the next scrape.
-    report.check("no other alert fires", wait_until(lambda: not prometheus.unexplained(FAULTS), PATIENCE, 0.2),
-                 prometheus.firing())
+    report.eventually("no other alert fires",
+                      lambda: prometheus.unexplained(FAULTS), is_empty, explain=prometheus.firing)
 
 
 def _silent_clients(report: Report, site: Site, prometheus: Prometheus) -> None:
@@ -334,7 +335,7 @@ def _failover(report: Report, site: Site, prometheus: Prometheus) -> None:
     site.gateways[failed].kill()
     _holds(report, prometheus, f"{failed} is killed, and {survivor} forwards it", forwards, {survivor: 1})
     _holds(report, prometheus, "the histogram has that fail-over", failovers, {survivor: earlier + 1})
-    report.check("SluiceFailover fires", wait_until(lambda: ("SluiceFailover", survivor) in prometheus.firing(), PATIENCE, 0.2))
+    report.eventually("SluiceFailover fires", prometheus.firing, contains(("SluiceFailover", survivor)))
     _holds(report, prometheus, "the witness and the other gateway miss it, and keep their quorum",
            f'sluice_cluster_has_quorum and on (host) sluice_cluster_member_reachable{{member="{failed}"}} == 0',
            {survivor: 1, WITNESS: 1})

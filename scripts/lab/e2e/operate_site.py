@@ -64,15 +64,15 @@ class Site:
         def is_one() -> bool:
             found = self.findings(host)
             return list(found) == [cause] and found[cause] >= set(consequences)
-        self.report.check(f"{host} has one finding, {cause}, which explains {' and '.join(consequences)}",
-                          wait_until(is_one, _PATIENCE, 0.3), self.findings(host))
+        self.report.eventually(f"{host} has one finding, {cause}, which explains {' and '.join(consequences)}",
+                               is_one, explain=lambda: self.findings(host), seconds=_PATIENCE)
 
     def check_well(self) -> None:
         def is_well() -> bool:
             return all(self.ask(WITNESS, *command).returncode == 0
                        for command in (("status", "--all-hosts"), ("cluster", "status")))
-        self.report.check("every host and the cluster are OK", wait_until(is_well, _PATIENCE, 0.3),
-                          self.ask(WITNESS, "status", "--all-hosts").stdout)
+        self.report.eventually("every host and the cluster are OK",
+                               is_well, explain=lambda: self.ask(WITNESS, "status", "--all-hosts").stdout, seconds=_PATIENCE)
 
 
 def run(report: Report) -> None:
@@ -146,8 +146,8 @@ def _underlay_cable(site: Site) -> None:
     done = site.show(_SECOND, "status", "--host", _FIRST)
     report.check("it is one error, and the summary shows the underlay",
                  done.returncode == _PROBLEMS and done.stdout.count("!!") == 1 and "UNDERLAY UP" in done.stdout, done)
-    report.check("the other end has one finding too",
-                 wait_until(lambda: len(site.findings(COMPUTE)) == 1, _PATIENCE, 0.3), site.findings(COMPUTE))
+    report.eventually("the other end has one finding too",
+                      lambda: site.findings(COMPUTE), lambda seen: len(seen) == 1, seconds=_PATIENCE)
     site.show(WITNESS, "status", "--all-hosts")
     # The witness learns of it from the gateway's next report.
     wait_until(lambda: "every tunnel of" in site.ask(WITNESS, "cluster", "status").stdout, _PATIENCE, 0.3)

@@ -118,8 +118,8 @@ def _without_terminal(report: Report, gateway: Gateway) -> None:
         drop = next((drop for drop in sample["drops"] if drop["reason"] == "vlan_unknown"), {"pps": 0})
         return (100 < vlan["rxPps"] < 220 and math.isclose(vlan["rxBps"], vlan["rxPps"] * FRAME_BYTES * 8, rel_tol=0.01)
                 and math.isclose(drop["pps"] * 4, vlan["rxPps"], rel_tol=0.1))
-    report.check("as JSON it has the frames and bits that are sent in a VLAN, and a drop for every four of them",
-                 wait_until(is_steady, PATIENCE, 0), sample)
+    report.eventually("as JSON it has the frames and bits that are sent in a VLAN, and a drop for every four of them",
+                      is_steady, explain=lambda: sample)
     text = gateway.cli("top").stdout
     report.check("into a pipe it prints plain tables, once", text.count("WORKER") == 1 and "\x1b" not in text, text)
     unknown = gateway.cli("top", "--host", "gw-x", check=False)
@@ -191,7 +191,7 @@ def _hang_up(report: Report, terminal: Terminal) -> None:
             return not pathlib.Path(f"/proc/{top}/cmdline").read_bytes()
         except OSError:
             return True
-    report.check("top ends when its terminal is closed", wait_until(has_ended, PATIENCE))
+    report.eventually("top ends when its terminal is closed", has_ended)
 
 
 def _progress(report: Report, terminal: Terminal, trio: Trio) -> None:

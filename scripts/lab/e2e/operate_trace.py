@@ -15,6 +15,7 @@ from scapy.packet import Raw
 from scapy.utils import PcapNgWriter, rdpcap
 
 from ..capture import Port
+from ..expectations import contains
 from ..fabric import Fabric
 from ..foreign import KernelBridge
 from ..gateway import Gateway, object_name
@@ -184,7 +185,7 @@ def _forwarder(report: Report, site: Site) -> str:
         return (len(forwarding) == 1 and {"accessPorts/a1", "accessPorts/b1", f"trunks/{forwarding[0]}"} <= exits
                 and site.trace("--in", "t0", "--hex", _frame(BROADCAST, SERVER, 20, 7).hex())[0] == 0)
 
-    if not report.check("traces find one trunk that forwards VLAN 10", wait_until(is_settled, PATIENCE, 0.2)):
+    if not report.eventually("traces find one trunk that forwards VLAN 10", is_settled):
         raise LabError(site.gateways[A].said("status"))
     return forwarding[0]
 
@@ -290,9 +291,8 @@ def _advice(report: Report, site: Site) -> None:
     for command in drop["fix"].split("`")[1::2]:
         if "BRIDGE" not in command:  # the alternative for a bridge that exists
             gateway.cli(*command.split()[1:])
-    report.check("after the commands of FIX, the VLAN is in its bridge",
-                 wait_until(lambda: "-> bridge vlan300" in gateway.said("trace", *arguments), PATIENCE, 0.2),
-                 gateway.said("trace", *arguments))
+    report.eventually("after the commands of FIX, the VLAN is in its bridge",
+                      lambda: gateway.said("trace", *arguments), contains("-> bridge vlan300"))
     report.block(gateway.cli("trace", "--in", "a1", "--src", ANN, "--dst", BOB).stdout)
 
 

@@ -13,6 +13,7 @@ from collections.abc import Callable, Sequence
 
 from .. import pypi
 from ..browser import Browser
+from ..expectations import is_empty
 from ..management import API
 from ..netns import PATIENCE, LabError, inside, wait_until
 from ..netns import run as execute
@@ -213,8 +214,8 @@ def _views(page: Page, site: Site) -> None:
         forwarder = site.forwarder(PATIENCE)
         rows = page.browser.evaluate("[...document.querySelectorAll('tbody tr')].map((row) => row.innerText.split('\\t'))")
         return any(row[1].strip() == f"t-{forwarder}" and all(cell[0] in "123456789" for cell in row[6:10]) for row in rows)
-    page.report.check("the trunk has packet and bit rates in both directions", wait_until(has_rates, PAGE_PATIENCE, 0.2),
-                      page.browser.texts("tbody tr"))
+    page.report.eventually("the trunk has packet and bit rates in both directions",
+                           has_rates, explain=lambda: page.browser.texts("tbody tr"), seconds=PAGE_PATIENCE)
     page.picture("ports")
     page.browser.click(f'select[name=host] option[value="{COMPUTE}"]')
     page.shows("a compute host's ports can be chosen", "tbody tr", COMPUTE, f"p-{COMPUTE}", "forwarding")
@@ -226,8 +227,8 @@ def _views(page: Page, site: Site) -> None:
     def is_busiest():
         row = page.browser.evaluate("document.querySelector('tbody tr').innerText.split('\\t')")
         return row[0] == str(VID) and all(cell[0] in "123456789" for cell in row[5:9])
-    page.report.check("the VLAN under traffic comes first, with its rates", wait_until(is_busiest, PAGE_PATIENCE, 0.2),
-                      page.browser.texts("tbody tr")[:3])
+    page.report.eventually("the VLAN under traffic comes first, with its rates",
+                           is_busiest, explain=lambda: page.browser.texts("tbody tr")[:3], seconds=PAGE_PATIENCE)
     page.picture("traffic")
     page.go("fabric")
     page.shows("the fabric view says that there is no control plane", ".card", "Control plane", "controlPlane")
@@ -293,8 +294,8 @@ def _markup(page: Page, site: Site, host: str) -> None:
         page.report.check("and makes no element", made == 0)
     page.shows("so is markup in an LLDP name", f'[data-trunk^="{host}/"]', MARKUP)
     page.browser.emulate("light", 390, 844)
-    page.report.check("the page fits a phone",
-                      wait_until(lambda: page.browser.evaluate("document.documentElement.scrollWidth") <= 390, PATIENCE, 0.2))
+    page.report.eventually("the page fits a phone",
+                           lambda: page.browser.evaluate("document.documentElement.scrollWidth"), lambda seen: seen <= 390)
     page.picture("phone")
     colours = []
     for scheme in ("light", "dark"):
@@ -326,7 +327,8 @@ def _the_end(page: Page, site: Site, host: str) -> None:
     page.shows("the daemon hangs: the page says so", "#silence", f"{host} does not answer")
     page.picture("silent")
     resume()
-    report.check("and recovers when it goes on", wait_until(lambda: not browser.texts("#silence"), PAGE_PATIENCE, 0.2))
+    report.eventually("and recovers when it goes on",
+                      lambda: browser.texts("#silence"), is_empty, seconds=PAGE_PATIENCE)
     site.settle()
     site.gateways[host].cli("cluster", "revoke-token", "alice")
     page.shows("a revoked token ends the session", "#sign-in", "the token is invalid")

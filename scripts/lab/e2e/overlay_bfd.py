@@ -40,8 +40,8 @@ def _check_rest(report, gateway):
     def is_at_rest():
         wakeups.update(measure([[gateway.daemon.pid]], 0.3)[0].wakeups)
         return max(wakeups["sluice-work-0"], wakeups["sluice-proto"]) < 400
-    report.check("between BFD packets, neither the worker nor the protocol thread polls",
-                 wait_until(is_at_rest, PATIENCE), wakeups)
+    report.eventually("between BFD packets, neither the worker nor the protocol thread polls",
+                      is_at_rest, explain=lambda: wakeups)
 
 
 def _hosts(report):
@@ -68,9 +68,8 @@ def _hosts(report):
         took = time.monotonic() - began
         report.check(f"cn-3 is killed: gw-a says that the peer is down, {took:.1f} s later", down,
                      gateway.cli("tunnels", check=False).stdout)
-        report.check("what was learned behind it is forgotten",
-                     wait_until(lambda: not [entry for entry in gateway.macs()
-                                             if entry["port"] == "@cn-3"], PATIENCE), gateway.macs())
+        report.eventually("what was learned behind it is forgotten",
+                          gateway.macs, lambda seen: not [entry for entry in seen if entry["port"] == "@cn-3"])
         report.check("a broadcast goes to the other host only",
                      _copies(net, "vm1", {"cn-2"}) == {"cn-2"})
         status = gateway.cli("status", check=False)
@@ -84,7 +83,7 @@ def _hosts(report):
                      gateway.cli("tunnels", check=False).stdout)
         report.check("a broadcast goes to both again",
                      _copies(net, "vm1", {"cn-2", "cn-3"}) == {"cn-2", "cn-3"})
-        report.check("and vm1 reaches vm4", wait_until(lambda: vm1.reaches(vm4), PATIENCE))
+        report.eventually("and vm1 reaches vm4", lambda: vm1.reaches(vm4))
         _cable(report, net)
         net.balanced()
 
@@ -120,9 +119,7 @@ def _frr(report, routed):
         net.start()
         gateway, vm1, vm5 = net.gateways["gw-a"], net.stations["vm1"], net.stations["vm5"]
         report.check("FRR says that the session is up", frr.wait_up(), frr.peers())
-        peer = gateway.peers().get("k-4", {})
-        report.check("and so does `sluice tunnels`", wait_until(
-            lambda: gateway.peers()["k-4"].get("bfd", {}).get("state") == "up", PATIENCE), peer)
+        report.eventually("and so does the gateway", gateway.peers, lambda seen: seen["k-4"]["bfd"]["state"] == "up")
         report.check("vm1 pings vm5", vm1.reaches(vm5, count=3, wait=PATIENCE))
         frr.kill()
         began = time.monotonic()

@@ -1,6 +1,6 @@
 """Foreign endpoints: the kernel's VXLAN device, Open vSwitch with VXLAN and with GRE."""
 
-from ..netns import PATIENCE, wait_until
+from ..netns import PATIENCE
 from ..parts import IS_THOROUGH
 from .judge import tshark_fields
 from .overlay import VNI, Overlay
@@ -72,9 +72,8 @@ def _both_ways(report, net, name, learned, where):
     entry = gateway.wait_mac(far.mac, f"@{name}")
     report.check(f"gw-a has learned vm5 behind @{name}", entry is not None, gateway.macs())
     server = net.stations["server"]
-    report.check(f"{name} has learned server and vm1 behind gw-a", wait_until(
-        lambda: all(learned().get(station.mac) == where
-                    for station in (server, net.stations["vm1"])), PATIENCE), learned())
+    report.eventually(f"{name} has learned server and vm1 behind gw-a",
+                      learned, lambda seen: all(seen.get(station.mac) == where for station in (server, net.stations["vm1"])))
     witness = net.fabric.recorder("cn-2")
     mark, count = witness.mark(), 20
     done = server.ping(far, count=count)

@@ -7,6 +7,7 @@ import re
 import socket
 
 from ..capture import Port
+from ..expectations import is_balanced
 from ..fabric import Leg, Station, device_mac, join
 from ..foreign import KernelBridge, OpenVswitch
 from ..gateway import Gateway
@@ -150,9 +151,9 @@ def _faults(report: Report, net: Network) -> None:
                  net.wait_members("eth2") and net.forwards() and net.answers_ping() and wait_until(blames_member, PATIENCE, 0.1),
                  net.status())
     net.set_cable("eth2", "down")
-    report.check("without both, the link is down",
-                 wait_until(lambda: ("LINK_DOWN", "%bond0:40") in gateway.reasons() and not net.link().get("linkUp"),
-                            PATIENCE, 0.1), net.status())
+    report.eventually("without both, the link is down",
+                      lambda: ("LINK_DOWN", "%bond0:40") in gateway.reasons() and not net.link().get("linkUp"),
+                      explain=net.status)
     net.set_cable("eth1", "up")
     report.check("it returns on the first member alone", net.wait_members("eth1") and net.forwards(), net.status())
     net.set_cable("eth2", "up")
@@ -166,8 +167,7 @@ def _restart(report: Report, net: Network) -> None:
     report.check("the underlay keeps the LAG from being deleted", "in use by hosts/gw-a" in refused.stderr, refused.stderr)
     link = {"lag": "bond0", "vlan": 40, "addresses": [f"{_OWN[4]}/24", f"{_OWN[6]}/64"], "kernel": "tap0"}
     gateway.apply(json.dumps({"hosts": [{"name": "gw-a", "vtep": list(_OWN.values()), "underlay": [link]}]}))
-    report.check("every frame is accounted for", wait_until(lambda: gateway.accounting()["difference"] == 0, PATIENCE, 0.1),
-                 gateway.accounting())
+    report.eventually("every frame is accounted for", gateway.accounting, is_balanced)
     gateway.stop()
     execute("ip", "-n", net.space, "link", "delete", "eth1")
     gateway.restart()

@@ -7,6 +7,7 @@ from scapy.layers.inet6 import (ICMPv6ND_NA, ICMPv6ND_NS, ICMPv6NDOptDstLLAddr,
                                 ICMPv6NDOptSrcLLAddr, IPv6)
 from scapy.layers.l2 import ARP, Ether
 
+from ..expectations import is_balanced
 from ..netns import PATIENCE, wait_until
 from ..wire import mac_bytes
 from .overlay_wire import FAR, FAR_GUEST, HOSTS, PEERS, PORTS, ZONE
@@ -35,8 +36,7 @@ def run(report):
         _flooded(rig)
         rig.change(_document(neighborSuppression=True), *PEERS)
         _answered(rig)
-        line = rig.gateway.accounting()
-        report.check("the accounting difference is 0", line["difference"] == 0, line)
+        report.eventually("the accounting difference is 0", rig.gateway.accounting, is_balanced)
 
 
 def _moves(rig):

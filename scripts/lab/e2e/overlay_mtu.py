@@ -2,6 +2,7 @@
 
 import re
 
+from ..expectations import has
 from ..netns import PATIENCE, wait_until
 from .overlay import Overlay
 from .overlay_transfer import OVERHEAD
@@ -119,10 +120,8 @@ def _shrunk(report):
             how = "a router's word" if name == "gw-a" else "probes, since the router says nothing"
             report.check(f"{name} finds the 1400 octets to {peer} by {how}", found,
                          gateway.peers()[peer])
-            status = gateway.cli("status", "-o", "json", check=False).stdout
-            report.check(f"`sluice status` of {name} warns that ports take more than the tunnel",
-                         wait_until(lambda: "PATH_MTU" in gateway.cli(
-                             "status", "-o", "json", check=False).stdout, PATIENCE), status)
+            report.eventually(f"the status of {name} warns that ports take more than the tunnel",
+                              gateway.conditions, has("PATH_MTU"))
         one, other = net.stations["vm2"], net.stations["vm1"]
         _known(net, one, other)
         over = one.ping(other, "-M", "do", "-s", 1350 - 28 + 1, wait=PATIENCE)
@@ -145,9 +144,8 @@ def _external(report):
         net.foreign("k-4")
         net.start()
         gateway = net.gateways["gw-a"]
-        report.check("PATH_MTU and PATH_NARROW report it",
-                     wait_until(lambda: {"PATH_MTU", "PATH_NARROW"} <= {reason for reason, _ in gateway.reasons()}, PATIENCE, 0.2),
-                     gateway.said("status"))
+        report.eventually("PATH_MTU and PATH_NARROW report it",
+                          gateway.conditions, lambda seen: has("PATH_MTU")(seen) and has("PATH_NARROW")(seen))
         one, other = net.stations["vm1"], net.stations["vm5"]
         _known(net, one, other)
         equal, _, why = net.transfer(one, other, 1_000_000)

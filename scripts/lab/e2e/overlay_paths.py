@@ -5,6 +5,7 @@ import json
 
 from .. import numbered
 from ..capture import Port
+from ..expectations import contains, lacks
 from ..fabric import add_address, enable_ipv6
 from ..gateway import Gateway
 from ..netns import PATIENCE, Lab, inside, wait_until, write_sysctl
@@ -127,9 +128,8 @@ def run(report: Report) -> None:
         report.check("every flow arrives by the other", scene.all_flows_arrive())
         report.check("gw-2, whose packets pass, keeps both paths", scene.has_paths(2, "UP", "UP"), scene.gateways[1].peers())
         message = f"the path by {_address(10, 254)} on %up0 does not reach gw-2"
-        report.check("status names next hop, link and peer", wait_until(lambda: message in gateway.said("status"), PATIENCE, 0.2),
-                     gateway.said("status"))
+        report.eventually("status names next hop, link and peer", lambda: gateway.said("status"), contains(message))
         scene.restore(0, 2)
         report.check("the path is used again once it works", scene.has_paths(1, "UP", "UP") and scene.all_flows_arrive(),
                      gateway.peers())
-        report.check("and the condition ends", gateway.wait_reason("PATH_LOST", there=False, seconds=PATIENCE), gateway.reasons())
+        report.eventually("and the condition ends", gateway.conditions, lacks("PATH_LOST"))

@@ -1,5 +1,6 @@
 """Two hosts with trunks to one physical network: one of them forwards each VLAN, and nothing loops."""
 
+from ..expectations import contains
 from ..netns import PATIENCE, wait_until
 from ..wire import BROADCAST
 from .overlay import VID, Overlay
@@ -68,5 +69,5 @@ def _by_tunnel(report, net):
     sent = [str(frame) for frame in standby.since(mark, "in")]
     report.check("F8: vm3 beside it pings the server, and nothing leaves by the standby trunk",
                  done.returncode == 0 and not sent, done.stdout + "\n".join(sent[:3]))
-    report.check("what the physical network floods to the standby trunk is dropped as trunk_standby",
-                 ("trunk_standby", "trunk1") in gateway.drops(), gateway.drops())
+    report.eventually("what the physical network floods to the standby trunk is dropped as trunk_standby",
+                      gateway.drops, contains(("trunk_standby", "trunk1")))

@@ -4,6 +4,7 @@ import contextlib
 import socket
 
 from ..capture import Port
+from ..expectations import has
 from ..fabric import Station, add_address, device_mac, enable_ipv6
 from ..foreign import Frr, KernelBridge
 from ..gateway import Gateway
@@ -76,8 +77,7 @@ def _moved_neighbour(report, net):
     new = "52:54:00:00:aa:04"
     run_command("ip", "-n", space, "link", "set", "up0", "address", new)
     net.lab.execute(space, "arping", "-U", "-c", 2, "-I", "up0", net.legs["k-4"].v4, check=False)
-    report.check("a peer that announces another hardware address is reached there at once",
-                 wait_until(lambda: vm1.reaches(vm5), PATIENCE))
+    report.eventually("a peer that announces another hardware address is reached there at once", lambda: vm1.reaches(vm5))
     recorder = net.fabric.recorder("gw-a")
     mark = recorder.mark()
     vm1.ping(vm5)
@@ -86,9 +86,9 @@ def _moved_neighbour(report, net):
     report.check("and nothing goes to the old one any more", set(sent) == {new}, (old, sent))
     again = "52:54:00:00:aa:05"
     run_command("ip", "-n", space, "link", "set", "up0", "address", again)
-    report.check("a peer that changes it in silence is found again by probing, within a minute",
-                 wait_until(lambda: vm1.reaches(vm5, wait=1), 60, every=0.5),
-                 net.gateways["gw-a"].cli("underlay", check=False).stdout)
+    report.eventually("a peer that changes it in silence is found again by probing, within a minute",
+                      lambda: vm1.reaches(vm5, wait=1),
+                      explain=lambda: net.gateways["gw-a"].cli("underlay", check=False).stdout, seconds=60)
 
 
 def _conflict(report, net, leg):
@@ -97,10 +97,8 @@ def _conflict(report, net, leg):
     net.lab.execute(net.legs["k-4"].namespace, "ip", "address", "add", f"{leg.v4}/24", "dev", "up0")
     net.lab.execute(net.legs["k-4"].namespace, "arping", "-U", "-c", 2, "-I", "up0", leg.v4,
                     check=False)
-    report.check("an address conflict is on `sluice status`, with the address",
-                 wait_until(lambda: "ADDRESS_CONFLICT" in gateway.cli(
-                     "status", "-o", "json", check=False).stdout, PATIENCE),
-                 gateway.cli("status", check=False).stdout)
+    report.eventually("an address conflict is on `sluice status`, with the address",
+                      gateway.conditions, has("ADDRESS_CONFLICT", leg.v4))
     net.lab.execute(net.legs["k-4"].namespace, "ip", "address", "del", f"{leg.v4}/24", "dev", "up0")
 
 

@@ -5,6 +5,7 @@ import itertools
 
 from .. import numbered
 from ..capture import Port
+from ..expectations import equals
 from ..netns import PATIENCE, wait_until
 from .ovn_pair import OvnPair
 from .pair import GATEWAYS, VID
@@ -23,8 +24,8 @@ def quiet_server(pair: OvnPair, network_node: str) -> None:
     group = central.run("ovn-nbctl", "--bare", "--columns=_uuid", "find", "ha_chassis_group", "name=nodes").strip()
     central.nbctl("lsp-add", "web", "metal", "--", "lsp-set-addresses", "metal", _MAC, "--", "lsp-set-type", "metal", "external",
                   "--", "set", "logical_switch_port", "metal", f"ha_chassis_group={group}")
-    report.check("OVN lists the MAC of an external port behind its network node", wait_until(
-        lambda: all(_MAC in gateway.said("fabric", "macs") for gateway in gateways.values()), PATIENCE, 0.2))
+    report.eventually("OVN lists the MAC of an external port behind its network node",
+                      lambda: all(_MAC in gateway.said("fabric", "macs") for gateway in gateways.values()))
     _reaches(pair, "that has never sent")
 
     wait_until(pair.is_redundant, PATIENCE, 0.2)
@@ -33,7 +34,7 @@ def quiet_server(pair: OvnPair, network_node: str) -> None:
     gateways[new].cli("set", "bridges/web", f"ageing={_AGEING_SECONDS}s")
     _speak(pair, old)
     plug = pair.unplug(old)
-    report.check("the other gateway takes over", wait_until(lambda: pair.holder() == new, PATIENCE, 0.1))
+    report.eventually("the other gateway takes over", pair.holder, equals(new))
     _reaches(pair, "after a takeover")
 
     _speak(pair, new)
@@ -56,7 +57,7 @@ def _speak(pair: OvnPair, forwarder: str) -> None:
     def is_learned() -> bool:
         numbered.speak(pair.stations, "server", _SERVER, VID)
         return _is_local(pair, forwarder)
-    pair.report.check(f"the server sends, and {forwarder} learns its MAC", wait_until(is_learned, PATIENCE, 0.2))
+    pair.report.eventually(f"the server sends, and {forwarder} learns its MAC", is_learned)
 
 
 def _reaches(pair: OvnPair, what: str) -> None:

@@ -7,6 +7,7 @@ import shlex
 from pathlib import Path
 
 from .. import numbered
+from ..expectations import equals, has, is_empty, lacks
 from ..netns import PATIENCE, LabError, wait_until
 from ..netns import run as execute
 from ..ovn import OVN_PACKAGES
@@ -83,14 +84,13 @@ def _guests(report: Report, pair: OvnPair) -> None:
         shown = pair.operator("On a gateway")
         return [word for word in wanted if word not in shown]
     # The frames may have gone by the other gateway, which has its own controller.
-    report.check("`sluice fabric` shows the hypervisors and the guests", wait_until(lambda: not missing(), PATIENCE, 0.2),
-                 missing())
+    report.eventually("`sluice fabric` shows the hypervisors and the guests", missing, is_empty)
 
     def is_counted() -> bool:
         series = fabric_series(gateway)
         return (any(re.fullmatch(r"state \S+ ovsdb up", name) for name in series)
                 and series["vteps"] >= len(pair.hypervisors) and series["remote_macs"] >= len(pair.hypervisors))
-    report.check("and the metrics count them", wait_until(is_counted, PATIENCE, 0.2), fabric_series(gateway))
+    report.eventually("and the metrics count them", is_counted, explain=lambda: fabric_series(gateway))
     for name in ("hv-2", "hv-3"):
         pair.chassis[name].unplug()
     pair.chassis["hv-3"].plug("vm-2")
@@ -100,11 +100,11 @@ def _guests(report: Report, pair: OvnPair) -> None:
         # If OVN has removed its row meanwhile, the MAC has no entry until the guest sends.
         return (f"{mac} {place}" in gateway.said("fabric", "macs")
                 and all(entry["port"] == f"@{place}" for entry in gateway.macs(mac=mac)))
-    report.check("a guest migrates in silence: the gateway hears of it from OVN, and forgets the old hypervisor",
-                 wait_until(has_followed, PATIENCE, 0.2), (gateway.said("fabric", "macs"), gateway.macs()))
+    report.eventually("a guest migrates in silence: the gateway hears of it from OVN, and forgets the old hypervisor",
+                      has_followed, explain=lambda: (gateway.said("fabric", "macs"), gateway.macs()))
     pair.reaches("at its new place", "hv-3", 12)
-    report.check("the hypervisor that it has left is no peer any more",
-                 wait_until(lambda: pair.hypervisors["hv-2"].v4 not in gateway.said("fabric", "peers"), PATIENCE, 0.2))
+    report.eventually("the hypervisor that it has left is no peer any more",
+                      lambda: gateway.said("fabric", "peers"), lambda seen: pair.hypervisors["hv-2"].v4 not in seen)
     report.check("the site is as it was, without tunnels or a VNI",
                  gateway.cli("export").stdout == site and not re.search(r"\b(tunnels|vni):", site), site)
 
@@ -114,21 +114,20 @@ def _bad_rows(report: Report, pair: OvnPair) -> None:
     gateway, vtep = pair.gateways[name], pair.vteps[name]
     start = vtep.stop_controller()
     vtep.ctl("add-ucast-remote", "web", "no-mac", pair.hypervisors["hv-1"].v4, "--", "unbind-ls", name, "gw", str(VID))
-    report.check("a row with a bad MAC is a condition", gateway.wait_reason("CONTROLLER_PROBLEM"), gateway.reasons())
+    report.eventually("a row with a bad MAC is a condition", gateway.conditions, has("CONTROLLER_PROBLEM"))
 
     def bindings() -> list[str]:
         return vtep.ctl("list-bindings", name, "gw").split()
-    report.check("a binding that somebody removes is written again",
-                 wait_until(lambda: bindings() == [f"{VID:04}", "web"], PATIENCE, 0.2), bindings())
+    report.eventually("a binding that somebody removes is written again", bindings, equals([f"{VID:04}", "web"]))
     pair.reaches("meanwhile", "hv-1", 11)
     start()
-    report.check("the condition goes with the row", gateway.wait_reason("CONTROLLER_PROBLEM", there=False), gateway.reasons())
+    report.eventually("the condition goes with the row", gateway.conditions, lacks("CONTROLLER_PROBLEM"))
 
 
 def _new_database(report: Report, pair: OvnPair) -> None:
     for name, vtep in pair.vteps.items():
         vtep.stop_database()
-        report.check(f"{name} reports that its database is gone", pair.gateways[name].wait_reason("CONTROLLER_STALE"))
+        report.eventually(f"{name} reports that its database is gone", pair.gateways[name].conditions, has("CONTROLLER_STALE"))
     pair.reaches("without any database", "hv-1", 11)
     for vtep in pair.vteps.values():
         vtep.create()
@@ -140,8 +139,8 @@ def _new_database(report: Report, pair: OvnPair) -> None:
 def _silent_controller(report: Report, pair: OvnPair) -> None:
     name = _forwarder(pair, VID)
     start = pair.vteps[name].stop_controller()
-    report.check("a controller that ends without a word is a condition",
-                 pair.gateways[name].wait_reason("CONTROLLER_DOWN", seconds=_LOST_SECONDS), pair.gateways[name].reasons())
+    report.eventually("a controller that ends without a word is a condition",
+                      pair.gateways[name].conditions, has("CONTROLLER_DOWN"), seconds=_LOST_SECONDS)
     report.check("and the other gateway takes over", _leaves(pair, name, VID))
     pair.reaches("by that gateway", "hv-1", 11)
     start()
@@ -170,7 +169,7 @@ def _reused_vni(report: Report, pair: OvnPair) -> None:
         return central.vni(network)
     vni = create("old")
     pair.reaches("a second network", "hv-2", 14, vids["old"])
-    report.check("a bridge that is in no network is a condition", first.wait_reason("CONTROLLER_PROBLEM"), first.reasons())
+    report.eventually("a bridge that is in no network is a condition", first.conditions, has("CONTROLLER_PROBLEM"))
     _unbound(report, pair, f"gw2/{vids['new']}")
     link_readiness.expect(pair, "a link that OVN has bound is ready, with OVN's VNI", f"gw/{vids['old']}",
                           *(("", name, vni) for name in GATEWAYS))
@@ -181,9 +180,9 @@ def _reused_vni(report: Report, pair: OvnPair) -> None:
     pair.chassis["hv-2"].unplug()
     central.nbctl("ls-del", "old")
     # Or the next guest, which has the same device, would begin in the old network.
-    report.check("the hypervisor forgets the deleted network", wait_until(
-        lambda: not pair.chassis["hv-2"].run("ovs-ofctl", "--no-stats", "dump-flows", "br-int", f"metadata={vni}"),
-        PATIENCE, 0.2))
+    report.eventually("the hypervisor forgets the deleted network",
+                      lambda: pair.chassis["hv-2"].run("ovs-ofctl", "--no-stats", "dump-flows", "br-int", f"metadata={vni}"),
+                      is_empty)
     streams = Tally(pair.lab, "reuse", {
         "old": Way((pair.stations, "server"), vids["old"], "old"),
         "new": Way((pair.stations, "hv-2"), None, "server"),
@@ -196,16 +195,16 @@ def _reused_vni(report: Report, pair: OvnPair) -> None:
     report.check("the new network works while a gateway is behind", streams.wait_flow(2, PATIENCE, streams.mark()))
     report.check("that gateway leaves the old VLAN to the other", _leaves(pair, behind, vids["old"]))
     start()
-    report.check("it catches up", pair.gateways[behind].wait_reason("CONTROLLER_DOWN", there=False, seconds=PATIENCE))
+    report.eventually("it catches up", pair.gateways[behind].conditions, lacks("CONTROLLER_DOWN"))
     report.check("and the new network still works", streams.wait_flow(2, PATIENCE, streams.mark()))
     streams.stop()
     outcomes = [streams.outcome(way) for way in streams.ways]
     report.check("no frame has crossed between the two", all(one.once for one in outcomes) and not streams.mistagged,
                  (outcomes, streams.mistagged))
     first.cli("delete", f"vlanLinks/gw/{vids['old']}")
-    report.check("a logical switch goes with its VLAN link", wait_until(
-        lambda: all(set(vtep.ctl("list-ls").split()) == {"new", "web", f"sluice-heartbeat:{name}"}
-                    for name, vtep in pair.vteps.items()), PATIENCE, 0.2))
+    report.eventually("a logical switch goes with its VLAN link",
+                      lambda: all(set(vtep.ctl("list-ls").split()) == {"new", "web", f"sluice-heartbeat:{name}"}
+                                  for name, vtep in pair.vteps.items()))
 
 
 def _unbound(report: Report, pair: OvnPair, link: str) -> None:

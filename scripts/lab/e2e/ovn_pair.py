@@ -10,6 +10,7 @@ from typing import Any
 import yaml
 
 from .. import numbered
+from ..expectations import has
 from ..gateway import Gateway
 from ..management import NETWORK
 from ..netns import PATIENCE, LabError, wait_listening
@@ -142,5 +143,5 @@ class OvnPair(FabricPair):
 
     def _stop_database(self, name: str) -> Callable[[], None]:
         start = self.vteps[name].stop_database()
-        self.report.check(f"{name} reports the database", self.gateways[name].wait_reason("CONTROLLER_STALE"))
+        self.report.eventually(f"{name} reports the database", self.gateways[name].conditions, has("CONTROLLER_STALE"))
         return start

@@ -4,6 +4,7 @@ import json
 import subprocess
 from pathlib import Path
 
+from ..expectations import contains
 from ..fabric import Fabric
 from ..gateway import Gateway
 from ..netns import PATIENCE, Lab, wait_listening, wait_until
@@ -51,7 +52,7 @@ def run(report: Report) -> None:
             return gateway.read("fabric", check=False).get("remoteMacCount")
 
         def says(claim: str, text: str) -> None:
-            report.check(claim, wait_until(lambda: text in state(), PATIENCE, 0.1), state())
+            report.eventually(claim, state, contains(text))
 
         def learns(claim: str, count: int) -> None:
             is_written = wait_until(lambda: _has_mac(tools, count), PATIENCE, 0.1)
@@ -67,8 +68,8 @@ def run(report: Report) -> None:
             used[:] = _in_use(tools)
             return bool(used)
 
-        report.check("all three servers join, and the gateway uses one", wait_until(is_ready, PATIENCE, 0.1),
-                     tools.log("ovsdb-server"))
+        report.eventually("all three servers join, and the gateway uses one",
+                          is_ready, explain=lambda: tools.log("ovsdb-server"))
         servers.pop(used[0] if used else 0).kill()
         learns("when its server dies, it goes on with another", 2)
         servers.pop().kill()

@@ -157,6 +157,10 @@ class Pair:
             raise LabError("the gateways get no leases")
         self.settle()
 
+    def member(self, name):
+        """A gateway, the compute host or the witness."""
+        return self.witness if name == WITNESS else self.gateways[name]
+
     def leader(self):
         """The name of the member that leads, as any gateway that runs knows it, or None."""
         for name in GATEWAYS:
@@ -281,7 +285,7 @@ class Pair:
 
     def kill(self, name):
         """SIGKILL, and a start."""
-        member = self.witness if name == WITNESS else self.gateways[name]
+        member = self.member(name)
         member.kill()
         return self.witness.start if name == WITNESS else lambda: member.restart(seconds=60)
 

@@ -55,12 +55,7 @@ class Playground:
 
     def check_shows(self, report, claim, line, pattern):
         """Repeats a command line until its output matches."""
-        outputs = []
-
-        def matches():
-            outputs.append(self.run(line))
-            return re.search(pattern, outputs[-1], re.DOTALL)
-        report.check(claim, wait_until(matches, 3 * PATIENCE, 1), outputs[-1])
+        report.eventually(claim, lambda: self.run(line), re.compile(pattern, re.DOTALL).search, seconds=3 * PATIENCE, every=1)
 
     def request(self, method, path):
         """The status of an HTTP request to the page's port."""
@@ -89,7 +84,7 @@ class Playground:
         def is_closed():
             with inside(self.desk), socket.socket() as probe:
                 return probe.connect_ex(("127.0.0.1", urllib.parse.urlsplit(self.url).port)) != 0
-        report.check("and the page's port is closed", wait_until(is_closed, PATIENCE))
+        report.eventually("and the page's port is closed", is_closed)
 
 
 def _descendants(pid):

@@ -91,8 +91,7 @@ class Rack(Pair):
 
     def ask(self, name, *command, text=None, seconds=20):
         """Runs the CLI on any member, and returns the finished process."""
-        member = self.witness if name == WITNESS else self.gateways[name]
-        return run(os.environ["SLUICE"], "--endpoints", f"unix:{member.socket}", "--timeout", f"{seconds}s", *command,
+        return run(os.environ["SLUICE"], "--endpoints", f"unix:{self.member(name).socket}", "--timeout", f"{seconds}s", *command,
                    input=text, check=False, timeout=seconds + 60)
 
     def change(self, name, *command, text=None):
@@ -194,7 +193,7 @@ class Rack(Pair):
         self.change(through, "delete", f"trunks/t-{name}")
 
     def status(self, name):
-        return json.loads(self.ask(name, "status", "-o", "json").stdout or "{}")
+        return self.gateways[name].read("status", check=False)
 
     def messages(self, name, reason):
         return [one["message"] for one in self.status(name).get("conditions", []) if one["reason"] == reason]
@@ -213,7 +212,7 @@ class Rack(Pair):
         return None
 
     def wait_redundant(self):
-        if not wait_until(lambda: self.obstacle() is None, PATIENCE, 0.4) and (obstacle := self.obstacle()):
+        if not wait_until(lambda: self.obstacle() is None, PATIENCE, 0.1) and (obstacle := self.obstacle()):
             raise LabError(f"redundancy does not return: {obstacle}")
 
     def logs(self):

@@ -6,8 +6,8 @@ doubled for it.
 import json
 import types
 
+from ..expectations import equals
 from ..foreign import OpenVswitch
-from ..netns import wait_until
 from ..parts import Part, Tier, Weight
 from .pair import GATEWAYS, Pair
 from .redundancy_lease import judge_planned, play, steady
@@ -73,5 +73,6 @@ def run(report):
             fault = play(pair, lambda step=step: (step(), lambda: None)[1])
             judge_planned(report, what, fault)
         first = GATEWAYS[1]
-        report.check("the switch uses both links", wait_until(lambda: pair.members(first) == set(GATEWAYS), 30),
-                     pair.ovs.appctl("bond/show", first))
+        report.eventually("the switch uses both links",
+                          lambda: pair.members(first), equals(set(GATEWAYS)),
+                          explain=lambda: pair.ovs.appctl("bond/show", first))

@@ -109,8 +109,8 @@ def _lost(report, net, bond, streams):
     net.link(member, "down")
     report.check(f"{member} goes down: the other link carries on", streams.wait_flow(1, PATIENCE, first), bond.lacp())
     net.link(member, "up")
-    report.check("it comes up, and both are in use again",
-                 wait_until(lambda: _partner(net.gateway).startswith("2 of 2"), PATIENCE, 0.1), bond.lacp())
+    report.eventually("it comes up, and both are in use again",
+                      lambda: _partner(net.gateway).startswith("2 of 2"), explain=bond.lacp)
     report.check("frames pass", streams.wait_flow(1, PATIENCE, streams.mark()), bond.lacp())
     _judge(report, f"{member} down and up", streams, first, bond)
 

@@ -1,6 +1,7 @@
 """A trunk that its own `bpduGuard` shuts has failed like any other: the other gateway forwards in its place."""
 
 from ..capture import Port
+from ..expectations import has
 from ..parts import Part, Weight
 from .pair import Pair
 from .redundancy_lease import judge, play
@@ -30,7 +31,7 @@ def run(report):
         def hears():
             cable.send(bpdu())
             # Now, since the trunk opens again by itself after a while.
-            report.check(f"{name} shuts its trunk", pair.gateways[name].wait_reason("GUARD_SHUT"))
+            report.eventually(f"{name} shuts its trunk", pair.gateways[name].conditions, has("GUARD_SHUT"))
             return lambda: None
         judge(report, f"{name}, which forwards: it hears a switch that speaks spanning tree", play(pair, hears))
         report.check("the other gateway forwards", pair.forwarder() != name)

@@ -10,6 +10,7 @@ import threading
 import time
 
 from ..aggregate import Lacpdu
+from ..expectations import is_balanced
 from ..netns import PATIENCE, Lab, inside, wait_until
 from ..stream import Stream
 from . import aggregation
@@ -100,8 +101,7 @@ def run(report):
         returned = stream.wait_delivery()
         _, figures = stream.stop(lossy=True).verdict()
         report.check(f"a stream passes, and nothing came twice: {figures}", returned and stream.doubled == 0)
-        total = net.gateway.accounting()
-        report.check("every frame is accounted for", total["difference"] == 0, total)
+        report.eventually("every frame is accounted for", net.gateway.accounting, is_balanced)
 
 
 def _is_whole(net):
@@ -135,10 +135,9 @@ def _believed(report, net, stranger):
             is_said = wait_until(says, PATIENCE, 0.05)
         report.check(f"LACP {what}", is_said, net.gateway.cli("status", check=False).stdout)
         # What the switch has sent by the link before it heard of that is lost.
-        report.check("and a machine reaches the server by the other link",
-                     wait_until(lambda: net.machine.reaches(net.server), PATIENCE))
-        report.check("the partner's next words put it right", wait_until(lambda: _is_whole(net), 20, 0.1),
-                     net.gateway.cli("status", check=False).stdout)
+        report.eventually("and a machine reaches the server by the other link", lambda: net.machine.reaches(net.server))
+        report.eventually("the partner's next words put it right",
+                          lambda: _is_whole(net), explain=lambda: net.gateway.cli("status", check=False).stdout)
 
 
 def _too_much(report, net, stranger):

@@ -16,6 +16,7 @@ import random
 import time
 
 from .. import figures
+from ..expectations import contains, has, lacks
 from ..netns import LabError, wait_until
 from ..parts import IS_THOROUGH, Part, Weight
 from ..tally import PER_SECOND
@@ -66,13 +67,11 @@ def _told(report, pair):
     plugs = [pair.unplug(name) for name in GATEWAYS]
     words = f"VLAN {VID} waits for a working trunk on {' or '.join(GATEWAYS)}"
     for host, command in ((first, ("status",)), (far, ("status",)), (first, ("cluster", "status"))):
-        def said(host=host, command=command):
-            return host.said(*command)
-        report.check(f"both trunks are down: `{' '.join(command)}` on {host.name} says what waits",
-                     wait_until(lambda said=said: words in said(), 20, 0.2), said())
+        report.eventually(f"both trunks are down: `{' '.join(command)}` on {host.name} says what waits",
+                          lambda: host.said(*command), contains(words))
     for plug in plugs:
         plug()
-    report.check("and no longer when they are back", far.wait_reason("VLANS_WAITING", there=False), far.reasons())
+    report.eventually("and no longer when they are back", far.conditions, lacks("VLANS_WAITING"))
     _without_interface(report, pair)
     wait_until(pair.is_redundant, 30, 0.1)
     lead(pair, GATEWAYS[0])
@@ -95,8 +94,8 @@ def _told(report, pair):
     first.wait_reason("MEMBER_SILENT")
     pair.kill(WITNESS)
     for host in (first, far):
-        report.check(f"a gateway dies, and then the witness: {host.name} says that there is no lease",
-                     host.wait_reason("LEASE_LOST"), host.reasons())
+        report.eventually(f"a gateway dies, and then the witness: {host.name} says that there is no lease",
+                          host.conditions, has("LEASE_LOST"))
 
 
 def _without_interface(report, pair):
@@ -351,8 +350,7 @@ def _leaderless(report, pair):
         return undo
 
     pair.management.hold_tcp(True)
-    report.check("no member reaches another by TCP: there is no leader",
-                 other.wait_reason("NO_LEADER", seconds=30), other.reasons())
+    report.eventually("no member reaches another by TCP: there is no leader", other.conditions, has("NO_LEADER"))
     report.check(f"{forwards} forwards on", pair.forwarder() == forwards, pair.gateways[forwards].log(10))
     judge(report, f"{forwards} is killed while there is no leader", play(pair, cause))
     report.check("there was none until it was replaced", len(leaders) == 2 and not any(leaders), leaders)

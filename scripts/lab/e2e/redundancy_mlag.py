@@ -11,6 +11,7 @@ import types
 
 from .. import numbered
 from ..capture import Port
+from ..expectations import equals
 from ..foreign import OpenVswitch
 from ..netns import PATIENCE, LabError, run as execute, wait_until
 from ..parts import IS_THOROUGH, Part, Weight
@@ -175,9 +176,9 @@ def run(report):
     report.title("One LACP bond over two gateways")
     with Bond(report) as bond:
         bond.form()
-        report.check("the switch takes both gateways for one neighbour and uses both links",
-                     wait_until(lambda: bond.enabled() == set(GATEWAYS), 30, 0.05),
-                     bond.ovs.appctl("lacp/show", "bond0"))
+        report.eventually("the switch takes both gateways for one neighbour and uses both links",
+                          bond.enabled, equals(set(GATEWAYS)),
+                          explain=lambda: bond.ovs.appctl("lacp/show", "bond0"))
         report.check("on each of them the trunk forwards, as a guest's port does",
                      all(bond.gateways[name].wait_link_up(2) for name in GATEWAYS),
                      [bond.gateways[name].cli("ports").stdout for name in GATEWAYS])
@@ -200,8 +201,8 @@ def run(report):
                     if fault.lost_ms > _EXPLAIN_MS or not rearmed:
                         bond.show_logs(40)
                     if not rearmed:
-                        report.check(f"{name}: {what}: either gateway may fail again, but only after a wait",
-                                     wait_until(bond.is_redundant, 30, 0.1))
+                        report.eventually(f"{name}: {what}: either gateway may fail again, but only after a wait",
+                                          bond.is_redundant)
                     faults.setdefault(what, []).append(fault)
                     if cause in (bond.stop, bond.drain):
                         judge_planned(report, f"{name}: {what}", fault)

@@ -85,7 +85,8 @@ def _switch(report, pair):
     def is_direct():
         targets.append(_unicast_targets(pair))
         return targets[-1] == {pair.fabric.legs[new].v4}
-    report.check(f"{COMPUTE} has heard of the failure, and needs no redirect", wait_until(is_direct, _PATIENCE), targets)
+    report.eventually(f"{COMPUTE} has heard of the failure, and needs no redirect",
+                      is_direct, explain=lambda: targets, seconds=_PATIENCE)
     for name in members:
         pair.management.heal(name)
     report.check("the switch returns, and so does redundancy", pair.settle() and _is_well(pair))

@@ -8,6 +8,7 @@ removed in the end. Whoever forwards goes on.
 import os
 import shutil
 
+from ..expectations import lacks
 from ..netns import wait_until
 from ..parts import IS_THOROUGH, Part, Weight
 from ..timers import Stalls, check_lossless
@@ -36,8 +37,7 @@ def run(report):
         gone.cli("cluster", "join", "-", "--timeout", "60s", text=rest.token("gateway"), timeout=90)
         report.check("another one joins in its place, and both vote again",
                      rest.wait_voters(*GATEWAYS, WITNESS, seconds=60), rest.cluster())
-        report.check("who could take over is known again", rest.wait_reason("NO_FAILOVER", there=False, seconds=30),
-                     rest.reasons())
+        report.eventually("who could take over is known again", rest.conditions, lacks("NO_FAILOVER"))
         pair.settle()
         name = pair.forwarder()
         judge(report, f"{name}, which forwards: kill -9 and a start", play(pair, lambda: pair.kill(name)))
@@ -60,4 +60,4 @@ def _remove(report, pair, rest, name):
     report.check(f"{name} is removed: no frame twice, and traffic goes on",
                  passes and all(outcome.once for outcome in outcomes.values()), seen)
     check_lossless(report, f"{name} is removed", sum(outcome.lost for outcome in outcomes.values()), stalls.seconds(), seen)
-    report.check("and no VLAN waits for a host that is gone", "VLANS_WAITING" not in str(rest.reasons()), rest.reasons())
+    report.eventually("and no VLAN waits for a host that is gone", rest.conditions, lacks("VLANS_WAITING"))

@@ -6,6 +6,7 @@ vSwitch with RSTP, and then the kernel's with the protocol from before it.
 import json
 import types
 
+from ..expectations import equals
 from ..foreign import OpenVswitch
 from ..gateway import Gateway
 from ..netns import Lab, run as execute, wait_until
@@ -142,8 +143,8 @@ def run(report):
 def _ring(report, kind):
     with Lab() as lab:
         ring = Ring(lab, kind)
-        report.check("the switches forward by all ports", wait_until(lambda: len(ring.ways()) == 3, 60, 0.1),
-                     ring.states())
+        report.eventually("the switches forward by all ports",
+                          lambda: len(ring.ways()), equals(3), explain=ring.states, seconds=60)
         places = {name: Place(ring.stations, name, VID) for name in SWITCHES}
         streams = Tally(lab, "ring", {
             ACROSS: Way((ring.stations, "sw1"), VID, "sw2"),

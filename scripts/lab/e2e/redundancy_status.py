@@ -1,13 +1,13 @@
 """Status follows what the workers forward, and a new forwarder announces end hosts that it has not learned."""
 
 import contextlib
-import json
 import os
 import pathlib
 import time
 
 from .. import numbered
 from ..capture import Port
+from ..expectations import contains, equals, has, lacks
 from ..netns import PATIENCE, held_up, wait_until
 from ..netns import run as execute
 from ..timers import LEASE_SECONDS
@@ -35,7 +35,7 @@ def _on_witness(pair, *command):
 
 
 def _cluster(pair):
-    return json.loads(_on_witness(pair, "cluster", "status", "-o", "json").stdout)
+    return pair.witness.read("cluster")
 
 
 def _management_lost(report, pair):
@@ -63,18 +63,17 @@ def _stalled_worker(report, pair):
     wait_until(pair.is_redundant, 30, 0.1)
     with held_up(pair.gateways[GATEWAYS[0]].worker()), held_up(pair.gateways[GATEWAYS[1]].worker()):
         for name, host in pair.gateways.items():
-            report.check(f"the gateways' workers stall: {name} reports VLANS_DOWN",
-                         host.wait_reason("VLANS_DOWN"), host.reasons())
-        report.check("the witness says FAILED", wait_until(lambda: health() == "HEALTH_FAILED", 20, 0.2), health())
+            report.eventually(f"the gateways' workers stall: {name} reports VLANS_DOWN", host.conditions, has("VLANS_DOWN"))
+        report.eventually("the witness says FAILED", health, equals("HEALTH_FAILED"))
         done = _on_witness(pair, "status", "--all-hosts")
         report.check("and names the VLAN",
                      done.returncode == _PROBLEMS and f"no gateway forwards VLAN {VID}" in done.stdout, done)
         link_readiness.expect(pair, "the link is not ready", _LINK, ("TRUNK_DOWN", "", None), ("NO_FORWARDER", "", None))
         object_state.expect(pair, f"hosts/{GATEWAYS[1]}", "WORKER_STALLED")
-        report.check("`get vlans` says that the VLAN has no forwarder",
-                     wait_until(lambda: "no-forwarder" in _on_witness(pair, "get", "vlans").stdout, 30, 0.2))
-    report.check("the alarm ends with the stall", pair.gateways[COMPUTE].wait_reason("VLANS_DOWN", there=False)
-                 and wait_until(lambda: health() == "HEALTH_OK", 30, 0.2), health())
+        report.eventually("`get vlans` says that the VLAN has no forwarder",
+                          lambda: _on_witness(pair, "get", "vlans").stdout, contains("no-forwarder"))
+    report.eventually("the alarm ends with the stall", pair.gateways[COMPUTE].conditions, lacks("VLANS_DOWN"))
+    report.eventually("and the witness says OK", health, equals("HEALTH_OK"))
     pair.settle()
 
 
@@ -100,18 +99,17 @@ def _silent_end_hosts(report, pair):
         return path.exists() and all(mac.encode() in path.read_bytes() for mac in (server, machine))
 
     start = pair.stop(new.name)
-    report.check("a server and a VM behind an external VTEP talk while the backup is down",
-                 wait_until(have_spoken, 30, 0.2))
+    report.eventually("a server and a VM behind an external VTEP talk while the backup is down", have_spoken)
     link_readiness.expect(pair, "the link is ready without its backup", _LINK, ("", old.name, VNI), without=[new.name])
     for name in (f"hosts/{new.name}", f"trunks/t-{new.name}"):
         object_state.expect(pair, name, "MEMBER_SILENT", without=[new.name])
     start()
-    report.check("the backup returns and stores both MACs", wait_until(are_stored, 30, 0.2))
+    report.eventually("the backup returns and stores both MACs", are_stored)
     start_witness, start_new, _ = (pair.kill(name) for name in (WITNESS, new.name, old.name))
     with contextlib.closing(Port(pair.stations, "server")) as port:
         start_witness()
         start_new()
-        report.check("after a power loss the old forwarder stays down: the VTEP sends to the new one",
-                     wait_until(lambda: sends_to(new), 60, 0.2), kernel.learned())
+        report.eventually("after a power loss the old forwarder stays down: the VTEP sends to the new one",
+                          lambda: sends_to(new), explain=kernel.learned, seconds=60)
         report.check("and the switch hears of the VM",
                      port.recorder.wait(lambda frame: (frame.ethertype, frame.source) == (_RARP, machine), PATIENCE))

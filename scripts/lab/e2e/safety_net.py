@@ -18,12 +18,8 @@ def _run(gateway: Gateway, line: str) -> "subprocess.CompletedProcess[str]":
 
 def _plan_says(report: Report, claim: str, gateway: Gateway, line: str, words: str) -> None:
     """Repeats a dry run, because a stalled host counts as unchecked."""
-    def says() -> bool:
-        done = _run(gateway, f"{line} --dry-run")
-        said[:] = [done.stdout + done.stderr]
-        return done.returncode == 0 and words in " ".join(done.stdout.split())
-    said: list[str] = []
-    report.check(claim, wait_until(says, PATIENCE, 0.1), said)
+    report.eventually(claim, lambda: _run(gateway, f"{line} --dry-run"),
+                      lambda done: done.returncode == 0 and words in " ".join(done.stdout.split()))
 
 
 def check_changes(report: Report, trio: Trio) -> None:

@@ -2,6 +2,7 @@
 
 import time
 
+from ..expectations import equals, is_balanced
 from ..netns import PATIENCE, wait_until
 from .rig import Rig
 from .tags import ALL, frame, q
@@ -57,10 +58,9 @@ def run(report):
 
         def entries():
             return rig.gateway.read("status", check=False).get("macTable", {}).get("entries")
-        report.check("every bridge learned one station on each side",
-                     wait_until(lambda: entries() == str(2 * len(VIDS)), PATIENCE, 0.1), f"{entries()} entries")
-        line = rig.gateway.accounting()
-        report.check("the accounting difference is 0", line["difference"] == 0, line)
+        report.eventually("every bridge learned one station on each side",
+                          entries, equals(str(2 * len(VIDS))))
+        report.eventually("the accounting difference is 0", rig.gateway.accounting, is_balanced)
 
 
 def _forward(report, rig, source, target, destination):
