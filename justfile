@@ -23,7 +23,7 @@ test *options:
 demo *options:
     ./scripts/demo {{ options }}
 
-# One or more parts of the end-to-end tests, e.g. `just e2e tags scale`.
+# One or more parts of the end-to-end tests, e.g. `just e2e forwarding scale`.
 e2e *parts:
     #!/usr/bin/env bash
     source scripts/lib.sh

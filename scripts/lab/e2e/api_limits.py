@@ -20,7 +20,7 @@ from ..netns import PATIENCE, Lab, LabError, wait_until
 from ..parts import IS_THOROUGH, Part, Weight
 from ..report import Report
 from ..witness import Witness
-from .tags import frame, q
+from .frames import frame, q
 
 PART = Part(weight=Weight.HEAVY)
 REQUEST_BYTES, APPLY_BYTES = 8256 << 10, 40 << 20

@@ -3,8 +3,8 @@
 import os
 
 from ..netns import run as run_command
+from .frames import frame, q
 from .rig import Rig
-from .tags import frame, q
 
 GOOD = """\
 hosts: [{name: gw-a}]

@@ -10,7 +10,7 @@ from ..expectations import has, lacks
 from ..netns import held_up, wait_until
 from ..parts import Part, Tier
 from ..report import Report
-from .tags import frame
+from .frames import frame
 from .trio import NAMES, Trio
 
 PART = Part(command="soak bridge", tier=Tier.LONG)

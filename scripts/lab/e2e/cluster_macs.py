@@ -4,7 +4,7 @@ import time
 
 from ..netns import PATIENCE, wait_until
 from ..netns import run as run_command
-from .tags import frame
+from .frames import frame
 from .trio import NAMES, SLOW_BFD, Trio
 
 ALL = "ff:ff:ff:ff:ff:ff"

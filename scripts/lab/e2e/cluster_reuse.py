@@ -6,7 +6,7 @@ import shutil
 from ..capture import Port
 from ..expectations import has
 from ..netns import LabError, wait_until
-from .tags import frame, q
+from .frames import frame, q
 from .trio import NAMES, VNI, Trio
 
 A, B, C = NAMES

@@ -8,7 +8,7 @@ from ..disk import Disk
 from ..expectations import equals, has, lacks
 from ..netns import PATIENCE, wait_until
 from ..parts import IS_THOROUGH
-from .tags import frame
+from .frames import frame
 from .trio import NAMES, SLOW_BFD, Trio
 
 ALL = "ff:ff:ff:ff:ff:ff"

@@ -8,8 +8,8 @@ import subprocess
 from ..expectations import is_balanced
 from ..netns import PATIENCE, run as run_command
 from ..netns import wait_until
+from .frames import GUEST, frame, q
 from .rig import Rig
-from .tags import GUEST, frame, q
 
 SITE = """\
 hosts: [{name: gw-a}]

@@ -7,8 +7,8 @@ import struct
 from ..expectations import is_balanced
 from ..netns import PATIENCE, inside, wait_until
 from ..report import Report
+from .frames import frame, q
 from .rig import Rig
-from .tags import frame, q
 
 _SITE = """\
 hosts: [{name: gw-a}]

@@ -21,8 +21,8 @@ from ..netns import PATIENCE, LabError, inside, wait_until
 from ..netns import run as execute
 from ..parts import Part
 from ..report import Report
+from .frames import ALL, GUEST, SERVER, frame, q
 from .rig import Rig
-from .tags import ALL, GUEST, SERVER, frame, q
 
 PART = Part(command="soak operate")
 SITE = """\

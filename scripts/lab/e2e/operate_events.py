@@ -15,10 +15,9 @@ from ..netns import run as execute
 from ..parts import Part, Tier
 from ..report import Report
 from . import aggregation
+from .frames import bpdu, frame, q
 from .pair import COMPUTE, GATEWAYS, Pair
-from .reserved import bpdu
 from .rig import Rig
-from .tags import frame, q
 
 PART = Part(command="soak operate", tier=Tier.LONG)
 Event = dict[str, Any]

@@ -10,21 +10,24 @@ from scapy.layers.l2 import ARP, Ether
 from ..expectations import is_balanced
 from ..netns import PATIENCE, wait_until
 from ..wire import mac_bytes
-from .overlay_wire import FAR, FAR_GUEST, HOSTS, PEERS, PORTS, ZONE
-from .tags import ALL, GUEST, SERVER, frame, q
-from .tunnels import VNI, TunnelRig, ip4, site, to, vxlan
+from .frames import ALL, FAR_GUEST, GUEST, SERVER, frame, q
+from .tunnels import VNI, TunnelRig, host, ip4, site, to, vxlan
 
+PEERS = ("cn-2", "cn-3", "far")
 STATIC = "52:54:00:00:77:77"
 _VERIFIED_AFTER = 9  # seconds: the 10 s of rule S6, less a tick of its timer
 
 
 def _document(**bridge):
-    hosts = [one for one in HOSTS if one["name"] != "cn-4"]
-    ports = {**PORTS, "accessPorts": [port for port in PORTS["accessPorts"]
-                                      if port["host"] != "cn-4"]}
-    return site([{**ZONE, "kind": "vxlan", "hosts": ["gw-a", "cn-2", "cn-3"]}],
-                [{**FAR, "remote": ip4(9)}], [{"name": "web", "vni": VNI, **bridge}], hosts,
-                staticMacs=[{"bridge": "web", "mac": STATIC, "port": "far"}], **ports)
+    ports = [{"name": name, "bridge": "web", "host": at, "interface": name}
+             for name, at in (("a1", "gw-a"), ("a2", "gw-a"), ("p2", "cn-2"), ("p3", "cn-2"), ("p4", "cn-3"))]
+    return site([{"name": "dc", "kind": "vxlan", "ipVersion": "ipv4", "hosts": ["gw-a", "cn-2", "cn-3"]}],
+                [{"name": "far", "zone": "dc", "remote": ip4(9), "bridges": ["web"]}],
+                [{"name": "web", "vni": VNI, **bridge}], [host(2, "cn-2"), host(3, "cn-3")],
+                gatewayBridges=[{"name": "gw"}],
+                trunks=[{"name": "t1", "gatewayBridge": "gw", "host": "gw-a", "interface": "t1"}],
+                vlanLinks=[{"gatewayBridge": "gw", "vid": 10, "bridge": "web"}], accessPorts=ports,
+                staticMacs=[{"bridge": "web", "mac": STATIC, "port": "far"}])
 
 
 def run(report):

@@ -3,9 +3,9 @@
 from ..capture import Port
 from ..expectations import has
 from ..parts import Part, Weight
+from .frames import bpdu
 from .pair import Pair
 from .redundancy_lease import judge, play
-from .reserved import bpdu
 
 PART = Part(weight=Weight.HEAVY)
 

@@ -14,7 +14,7 @@ from ..expectations import is_balanced
 from ..netns import PATIENCE, Lab, inside, wait_until
 from ..stream import Stream
 from . import aggregation
-from .reserved import bpdu
+from .frames import bpdu
 
 CABLE = "b1"  # the switch's end; the gateway's is eth1
 FLOOD = 30_000

@@ -4,8 +4,8 @@ import time
 
 from ..expectations import equals, is_balanced
 from ..netns import PATIENCE, wait_until
+from .frames import ALL, frame, q
 from .rig import Rig
-from .tags import ALL, frame, q
 
 VIDS = range(1, 4095)
 NOTHING = "hosts: [{name: gw-a}]\n"

@@ -2,8 +2,8 @@
 
 from scapy.layers.l2 import Dot1AD
 
+from .frames import frame, q
 from .rig import Rig
-from .tags import frame, q
 
 SITE = """\
 hosts: [{name: gw-a}]
