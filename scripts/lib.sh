@@ -132,18 +132,29 @@ build_binaries() { build_targets --bin sluiced --bin sluice --bin sluice-witness
 
 build_benchmarks() { build_binaries --bin sluice-perf --bin sluice-loadgen; }
 
-# Builds a release from the git history into $SLUICE_TARGET/release-RELEASE/target: build_old_release RELEASE COMMIT PROFILE.
+# Builds a release from the git history, once, into $SLUICE_TARGET/release-RELEASE/target: build_old_release RELEASE COMMIT PROFILE.
 build_old_release() {
-    local release=$1 commit=$2 folder=$SLUICE_TARGET/release-$1
+    local release=$1 commit=$2 profile=$3 folder=$SLUICE_TARGET/release-$1
+    local stamp=$folder/target/$profile/commit selection=(-p daemon -p cli -p cluster)
+    [[ $(cat "$stamp" 2>/dev/null) != "$commit" ]] || return 0
     need_packages git
     git cat-file -e "$commit^{commit}" 2>/dev/null ||
         die "release $release (commit $commit) is not in this checkout: fetch the whole history, or set SLUICE_OLD_RELEASE"
+    rm -rf "$folder/source"
     mkdir -p "$folder/source"
     git archive "$commit" | tar -x -C "$folder/source"
+    # With this tree's profiles and choice of packages, it shares the dependencies that this tree has built. Its own
+    # crates have another version, and stay apart.
+    local sections='/^\[/ { is_profile = /^\[profile\./ }'
+    {
+        git show "$commit:Cargo.toml" | awk "$sections !is_profile"
+        awk "$sections is_profile" "$SLUICE_ROOT/Cargo.toml"
+    } >"$folder/source/Cargo.toml"
+    [[ $profile != demo ]] || selection=(--workspace --examples)
     note "building release $release in $folder"
-    # It shares the dependencies that this tree has built. Its own crates have another version, and stay apart.
-    (cd "$folder/source" && CARGO_BUILD_BUILD_DIR=$SLUICE_TARGET CARGO_TARGET_DIR=$folder/target \
-        cargo build --locked --profile "$3" -p daemon -p cli -p cluster --bins 2>&1 | progress >&2)
+    (cd "$folder/source" && CARGO_BUILD_BUILD_DIR=$SLUICE_TARGET CARGO_TARGET_DIR=$folder/target cargo build --locked \
+        --profile "$profile" "${selection[@]}" --bin sluiced --bin sluice --bin sluice-witness 2>&1 | progress >&2) || return
+    echo "$commit" >"$stamp"
 }
 
 # Runs cargo for the tests, with debug assertions. It shares the demo's dependencies; its programs go to target/tests.
