@@ -21,7 +21,7 @@ def run(bench: Bench) -> None:
     gateway.check("the unit also lets the daemon make a tap", gateway.interfaces()["tap0"]["present"])
     done = vm.attempt(f"{SLUICE} check --host")
     gateway.check("`sluice check --host` finds no fault, and does not advise binding to vfio-pci",
-                  done.code == 0 and "set-override" not in done.stdout, done)
+                  done.code == 0 and "host setup --nic" not in done.stdout, done)
     vm.reboot()
     gateway.require("after a reboot frames cross again, with no command typed", lane.comes_up())
     gateway.wait_ready()
