@@ -6,7 +6,9 @@ SLUICE_OLD_RELEASE names the folder with its binaries; `./scripts/soak upgrade` 
 import contextlib
 import json
 import os
+import socket
 import subprocess
+import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -27,14 +29,33 @@ _PATIENCE = 180.0  # seconds for anything that should happen
 _CONFLICT = 4  # exit code of UPGRADE_REQUIRED
 _ANSWERED = (0, 12)  # exit codes of a complete result, without and with warnings
 
-# The newest log version of each release.
-_LOG_VERSIONS = {"0.1.0": 1, "0.2.0": 2, "0.3.0": 3}
+_SILENCE_SECONDS = 4.0  # longer than a lease and than the hold time of a claim
+_ETH_P_ALL = socket.htons(3)
+
+
+@dataclass(frozen=True)
+class Formats:
+    """The newest formats of a release, as in docs/operate/upgrade.md. Store and snapshots have the log's version."""
+
+    log: int
+    heartbeat: int
+    claims: int | None
+
+
+_FORMATS = {"0.1.0": Formats(log=1, heartbeat=2, claims=None), "0.2.0": Formats(log=2, heartbeat=3, claims=None),
+            "0.3.0": Formats(log=3, heartbeat=3, claims=1), "0.4.0": Formats(log=3, heartbeat=3, claims=1)}
 # Changes that need a log version.
 _FEATURES = {
     2: {"slower fail-over timers": {"failover": {"heartbeatInterval": "100ms", "multiplier": 10}},
         "a description": {"bridges": [{"name": "described", "description": "made after the upgrade"}]}},
     3: {"fail-over without a witness": {"gatewayBridges": [{"name": "gw", "mode": "lease", "failoverWithoutWitness": True}]}},
 }
+# Heartbeat format 2 can name 64 gateway bridges that a host cannot use. These trunks have no interface.
+_SPARE = [f"spare-{number}" for number in range(65)]
+_NEEDS_HEARTBEAT_3 = {
+    "gatewayBridges": [{"name": name, "mode": "lease"} for name in _SPARE],
+    "trunks": [{"name": f"{name}-{host}", "gatewayBridge": name, "host": host, "interface": name}
+               for name in _SPARE for host in GATEWAYS]}
 
 
 @dataclass(frozen=True)
@@ -48,8 +69,11 @@ class Release:
     def number(self) -> str:
         return str(netns.run(self.cli, "--version").stdout.split()[-1])
 
+    def formats(self) -> Formats:
+        return _FORMATS[self.number().partition("-")[0]]
+
     def log_version(self) -> int:
-        return _LOG_VERSIONS[self.number().partition("-")[0]]
+        return self.formats().log
 
     @contextlib.contextmanager
     def installed(self) -> Iterator[None]:
@@ -86,6 +110,8 @@ class Upgrade:
             # The old cluster uses all that it can, so that the new release has to read it.
             for _, _, document in _features(1, old.log_version()):
                 pair.gateways[GATEWAYS[0]].apply(json.dumps(document))
+            if old.formats().heartbeat >= 3:
+                pair.gateways[GATEWAYS[0]].apply(json.dumps(_NEEDS_HEARTBEAT_3))
         pair.watch()
         # Taken from the pair, whose `settle` would demand seconds without a single lost frame.
         self.streams, pair.streams = cast(Tally, pair.streams), None
@@ -99,14 +125,17 @@ class Upgrade:
         self.report.title(f"{name} goes to {release.number()}")
         undrain = None
         if name in GATEWAYS:
-            if not wait_until(self.pair.is_redundant, _PATIENCE, 0.2):
-                raise LabError(f"no gateway can take over from {name}")
+            self.wait_redundant()
             undrain = self.pair.drain(name)
         self.stop(name)
         self.start(name, release)
         if undrain:
             undrain()
         self.check_healthy()
+
+    def wait_redundant(self) -> None:
+        if not wait_until(self.pair.is_redundant, _PATIENCE, 0.2):
+            raise LabError("the gateways cannot take over from each other")
 
     def stop(self, name: str) -> None:
         if name == WITNESS:
@@ -191,13 +220,65 @@ class Upgrade:
             self.report.check(f"`status --host {host}` on {through} says that the old release is in the way",
                               done.returncode == _CONFLICT and "release 0.1.0" in done.stderr and not done.stdout, done)
 
+    def check_heartbeats(self) -> None:
+        """Each gateway sends the newest format that the old release reads."""
+        version = self.old.formats().heartbeat
+        for name in GATEWAYS:
+            host = self.pair.gateways[name]
+            with netns.inside(host.namespace), socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM, _ETH_P_ALL) as tap:
+                tap.settimeout(_PATIENCE)
+
+                def is_sent(source: bytes = socket.inet_aton(host.address)) -> bool:
+                    packet = tap.recv(2048)
+                    return packet[12:16] == source and packet[28:33] == b"SLRF" + bytes([version])
+                self.report.check(f"{name} sends heartbeats of format {version}", wait_until(is_sent, _PATIENCE, 0))
+
+    def check_snapshots(self, saver: str, reader: str) -> None:
+        file = self.pair.lab.path(f"{saver}.snapshot")
+        with self.writer.paused:
+            saved = self.running[saver].ask(self.pair.gateways[saver].socket, "cluster", "snapshot", file)
+            read = self.running[reader].ask(self.pair.gateways[reader].socket, "cluster", "restore", file)
+        self.report.check(f"{reader} restores a snapshot of {saver}", saved.returncode == read.returncode == 0, (saved, read))
+
+    def check_takeovers(self, failing: str, other: str) -> None:
+        """By lease after a crash. Without a majority, only claims can keep the VLAN up."""
+        self.report.title(f"{other} on {self.running[other].number()} takes over from {failing}")
+        self.forward_on(failing, other)
+        self.pair.gateways[failing].kill()
+        self.check_traffic("after a crash")
+        self.start(failing, self.running[failing])
+        if self.old.formats().claims:
+            self.forward_on(failing, other)
+            self.stop(WITNESS)
+            self.stop(failing)
+            time.sleep(_SILENCE_SECONDS)
+            self.check_traffic("after an orderly stop while the witness is down")
+            for name in (WITNESS, failing):
+                self.start(name, self.running[name])
+        self.check_healthy()
+
+    def forward_on(self, name: str, other: str) -> None:
+        self.wait_redundant()
+        self.pair.drain(other)()
+        self.wait_redundant()
+        if self.pair.holder(_PATIENCE) != name:
+            raise LabError(f"{name} does not keep the VLAN after a drain of {other}")
+
+    def check_traffic(self, when: str) -> None:
+        self.report.check(f"traffic flows {when}", self.streams.wait_flow(0.2, _PATIENCE, self.streams.mark()))
+
     def use_features(self) -> None:
-        self.report.title("All members run the new release")
         for version, feature, document in self.features:
             done = self.apply(GATEWAYS[0], document)
             self.report.check(f"{feature}: accepted", done.returncode == 0, done)
             self.check_log_version(GATEWAYS[0], version)
         self.check_healthy()
+
+    def check_no_newer_log_version(self) -> None:
+        """Fails once this tree has a log version that `_FORMATS` and `_FEATURES` lack."""
+        supported = {member.get("supportedLogVersion") for member in self.pair.gateways[GATEWAYS[0]].cluster()["members"]}
+        self.report.check("they support no newer log version, so any of them can go back",
+                          supported == {self.old.log_version()}, supported)
 
     def check_old_cannot_join(self) -> None:
         host = self.pair.gateways[GATEWAYS[0]]
@@ -249,6 +330,11 @@ def run(report: Report) -> None:
 
         upgrade.replace(second, new)
         upgrade.check_other_hosts(second, first)
+        upgrade.check_heartbeats()
+        for one, other in ((first, second), (second, first)):
+            upgrade.check_snapshots(one, other)
+        for one, other in ((first, second), (second, first)):
+            upgrade.check_takeovers(one, other)
         pair.gateways[second].cli("cluster", "transfer-leader", first)
         upgrade.check_refused(second, first, WITNESS, COMPUTE)
         upgrade.replace(WITNESS, new)
@@ -267,7 +353,13 @@ def run(report: Report) -> None:
         upgrade.start(COMPUTE, new)
         upgrade.check_healthy()
 
-        upgrade.use_features()
-        upgrade.check_old_cannot_join()
-        upgrade.check_old_cannot_return()
+        report.title("All members run the new release")
+        if upgrade.features:
+            upgrade.use_features()
+            upgrade.check_old_cannot_join()
+            upgrade.check_old_cannot_return()
+        else:
+            upgrade.check_no_newer_log_version()
+            upgrade.replace(WITNESS, old)
+            upgrade.replace(WITNESS, new)
         upgrade.check_totals()
