@@ -1,0 +1,133 @@
+"""The release check resumes, and counts only what has passed on the present tree."""
+
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+import unittest
+from pathlib import Path
+
+import release_check
+from lab.netns import PATIENCE, start_time, wait_until
+
+# Its arguments are the checkout, the steps and the command line. Each step first adds its name to target/ran.
+_PROGRAM = """
+import ast, pathlib, signal, sys
+from release_check import Check, Step, main
+signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell's background jobs ignore it
+root = pathlib.Path(sys.argv[1])
+steps = [Step(name, f"echo {name} >>target/ran; {command}", *rest) for name, command, *rest in ast.literal_eval(sys.argv[2])]
+sys.exit(main(Check(root, root / "target"), steps, sys.argv[3:]))
+"""
+_PASS = "echo 3 passed, 0 failed"
+# Runs until it is ended, unless target/quick exists.
+_SLOW = "test -e target/quick || { sleep 600 & echo $! >target/pid; wait; }"
+
+
+class ReleaseCheckTest(unittest.TestCase):
+    def setUp(self):
+        self.root = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        for name, text in {".gitignore": "target", "code.rs": "1", "docs/page.md": "1", "target/ran": ""}.items():
+            self.write(name, text)
+        self.git("init")
+        self.commit()
+
+    def write(self, name, text):
+        (self.root / name).parent.mkdir(exist_ok=True)
+        (self.root / name).write_text(text)
+
+    def git(self, *arguments):
+        subprocess.run(["git", "-c", "user.name=lab", "-c", "user.email=lab@sluice.invalid", "-c", "commit.gpgsign=false",
+                        *arguments], cwd=self.root, check=True, capture_output=True)
+
+    def commit(self):
+        self.git("add", ".")
+        self.git("commit", "-m", "a change")
+
+    def start(self, steps, *words, **environment):
+        process = subprocess.Popen([sys.executable, "-c", _PROGRAM, self.root, repr(steps), *words], text=True,
+                                   stdout=subprocess.PIPE, stderr=subprocess.STDOUT, env={**os.environ, **environment})
+        self.enterContext(process)
+        self.addCleanup(process.terminate)
+        return process
+
+    def finish(self, process, ran, closing):
+        """Checks which steps ran, the last line and the exit code. Returns the output."""
+        output = process.communicate(timeout=PATIENCE)[0]
+        self.assertEqual(((self.root / "target/ran").read_text().split(), output.splitlines()[-1]), (ran, closing), output)
+        self.assertEqual(process.returncode, 0 if closing.endswith(" 0 failed") else 1, output)
+        self.write("target/ran", "")
+        return output
+
+    def check(self, steps, ran, closing, *words, **environment):
+        return self.finish(self.start(steps, *words, **environment), ran, closing)
+
+    def sleeper(self):
+        """Waits until `_SLOW` runs, and returns the id of its child."""
+        file = self.root / "target/pid"
+        self.assertTrue(wait_until(lambda: file.exists() and file.read_text(), PATIENCE))
+        pid = int(file.read_text())
+        file.unlink()
+        return pid
+
+    def test_only_the_failed_step_runs_again(self):
+        steps = [("a", "test -e target/mended"), ("b", _PASS)]
+        self.assertRegex(self.check(steps, ["a", "b"], "1 passed, 1 failed"), r"b +passed +3 passed, 0 failed .* target/b.log")
+        self.write("target/mended", "")
+        self.check(steps, ["a"], "2 passed, 0 failed")
+        self.check(steps, [], "2 passed, 0 failed")
+
+    def test_exit_code_and_closing_line_must_both_be_good(self):
+        steps = [("a", f"{_PASS}; false"), ("b", f"{_PASS}; echo 3 passed, 1 failed"),
+                 ("c", "echo 'test result: ok. 0 passed; 0 failed; 0 ignored'")]
+        self.check(steps, ["a", "b", "c"], "0 passed, 3 failed")
+
+    def test_documents_and_commits_keep_a_result_and_code_does_not(self):
+        steps = [("a", _PASS)]
+        self.check(steps, ["a"], "1 passed, 0 failed")
+        self.write("docs/page.md", "2")
+        self.commit()
+        self.check(steps, [], "1 passed, 0 failed")
+        for name in ("code.rs", "untracked.rs"):
+            self.write(name, "2")
+            self.assertIn("other tree: passed", self.check(steps, [], "0 passed, 0 failed, 1 not run", "--table"))
+            self.check(steps, ["a"], "1 passed, 0 failed")
+
+    def test_a_step_does_not_count_if_the_tree_was_edited_meanwhile(self):
+        steps = [("a", "echo 2 >code.rs")]
+        self.check(steps, ["a"], "0 passed, 0 failed, 1 not run")
+        self.write("code.rs", "1")
+        self.check(steps, [], "0 passed, 0 failed, 1 not run", "--table")
+
+    def test_a_signal_ends_the_children_and_the_next_run_resumes(self):
+        steps = [("a", _PASS), ("b", _SLOW), ("c", _PASS)]
+        for number, ran in ((signal.SIGINT, ["a", "b"]), (signal.SIGTERM, ["b"])):
+            process = self.start(steps)
+            child = self.sleeper()
+            process.send_signal(number)
+            self.assertRegex(self.finish(process, ran, "1 passed, 0 failed, 2 not run"), r"b +interrupted")
+            self.assertIsNone(start_time(child))
+        self.write("target/quick", "")
+        self.check(steps, ["b", "c"], "3 passed, 0 failed")
+
+    def test_a_second_check_leaves_a_running_step_alone(self):
+        steps = [("a", _SLOW), ("b", _PASS)]
+        self.start(steps)
+        self.sleeper()
+        self.assertRegex(self.check(steps, ["a", "b"], "1 passed, 0 failed, 1 not run"), r"a +running")
+
+    def test_steps_are_selected_by_name_or_group(self):
+        steps = [("a/1", _PASS), ("a/2", _PASS), ("b/1", _PASS), ("b/2", _PASS)]
+        self.check(steps, ["b/2", "a/1", "a/2"], "3 passed, 0 failed", "b/2", "a")
+        self.assertEqual(self.start(steps, "c").wait(PATIENCE), 2)
+
+    def test_a_step_without_its_variable_is_shown_as_not_run(self):
+        steps = [("a", 'test "$SLUICE_COMPAT" -a -z "$SLUICE_LAB_KINDS"', "SLUICE_COMPAT")]
+        self.assertIn("SLUICE_COMPAT is not set", self.check(steps, [], "0 passed, 0 failed, 1 not run", SLUICE_COMPAT=""))
+        self.check(steps, ["a"], "1 passed, 0 failed", SLUICE_COMPAT="check.py", SLUICE_LAB_KINDS="kill")
+
+    def test_every_fuzz_target_and_appliance_part_is_a_step(self):
+        checkout = Path(release_check.__file__).parents[1]
+        names = {step.name for step in release_check.all_steps(checkout)}
+        self.assertLessEqual({f"fuzz/{path.stem}" for path in checkout.glob("fuzz/targets/*.rs")} | {"appliance/vm"}, names)

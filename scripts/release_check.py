@@ -1,0 +1,261 @@
+"""Runs the long runs that guard the promises, and ends with one table. Run it again to resume.
+
+A step that has passed on the tree's present content is not run again. The exit code is 0 if every selected step has.
+"""
+
+import argparse
+import contextlib
+import dataclasses
+import fcntl
+import hashlib
+import json
+import os
+import re
+import resource
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from appliance.__main__ import PARTS as APPLIANCE_PARTS
+
+PROGRESS_SECONDS = 60
+# For a step to remove its namespaces and stop its VMs.
+CLEAN_UP_SECONDS = 60
+
+PASSED, FAILED, INTERRUPTED = "passed", "FAILED", "interrupted"
+# The closing line of our scripts, or that of a Rust test program.
+_COUNTS = re.compile(r"^(?:test result: \w+\. )?(\d+) passed[,;] (\d+) failed(?:, (\d+) skipped)?", re.MULTILINE)
+# The appliance lab runs the QEMU command of this page.
+_EXECUTED_PAGE = "docs/setup/vms.md"
+# Sluice's other variables could narrow a step, or point it at another tree's programs.
+_INHERITED = ("SLUICE_COMPAT", "SLUICE_DEBIAN_MIRROR")
+
+
+@dataclass(frozen=True)
+class Step:
+    name: str
+    command: str
+    # An environment variable without which the step cannot run.
+    needs: str | None = None
+
+
+def all_steps(root: Path) -> list[Step]:
+    """The quickest to find something come first."""
+    fuzz_targets = subprocess.check_output([root / "scripts/fuzz", "--list"], text=True).split()
+
+    def seeds(name: str, command: str, first: int, count: int) -> list[Step]:
+        return [Step(f"{name}/{start}-{start + count - 1}", f"{command} --from {start} --seeds {count}")
+                for start in range(first, first + 1000, count)]
+
+    return [
+        Step("compat", "./scripts/soak compat", needs="SLUICE_COMPAT"),
+        *(Step(f"upgrade/{release}", f"./scripts/soak upgrade {release}") for release in ("0.3.0", "0.2.0", "0.1.0")),
+        *(Step(f"chaos/{seed}", f"./scripts/soak chaos {seed} 50") for seed in range(1, 5)),
+        *(Step(f"delays/{half}", f"./scripts/soak delays 1 {half}") for half in ("rust", "lab")),
+        *seeds("raft", "./scripts/sim", 1, 250),
+        *seeds("failover", "./scripts/sim --failover", 0, 200),
+        Step("bugs/raft", "./scripts/sim --bugs"),
+        Step("bugs/failover", "./scripts/sim --failover --bugs"),
+        Step("bugs/pipeline", "./scripts/sim --pipeline --bugs"),
+        *(Step(f"appliance/{part}", f"./scripts/soak appliance {part}") for part in APPLIANCE_PARTS),
+        *(Step(f"fuzz/{target}", f"./scripts/fuzz 120 {target}") for target in fuzz_targets),
+    ]
+
+
+@dataclass(frozen=True)
+class Record:
+    """The last run of a step."""
+
+    content: str
+    commit: str
+    result: str = INTERRUPTED
+    counts: str = ""
+    wall_seconds: float = 0
+    cpu_seconds: float = 0
+
+
+class Check:
+    """The steps' records and logs in `folder`, for the git checkout `root`."""
+
+    def __init__(self, root: Path, folder: Path) -> None:
+        self._root, self._folder = root, folder
+
+    def run(self, steps: Sequence[Step]) -> None:
+        """Runs the steps that have not passed on the present content."""
+        for number, step in enumerate(steps, start=1):
+            with self._locked(step) as is_ours:
+                record = self._record(step)
+                if is_ours and _can_run(step) and not (record and (record.result, record.content) == (PASSED, self._content())):
+                    print(f"[{number}/{len(steps)}] {step.name}: {step.command}", flush=True)
+                    self._run(step)
+
+    def table(self, steps: Sequence[Step]) -> bool:
+        """Prints the table. True if every step has passed on the present content."""
+        content = self._content()
+        rows = [("STEP", "RESULT", "COUNTS", "WALL", "CPU", "COMMIT", "LOG")]
+        for step in steps:
+            with self._locked(step) as is_idle:
+                record = self._record(step)
+            if not record:
+                rows.append((step.name, "not run", "" if _can_run(step) else f"{step.needs} is not set", "", "", "", ""))
+                continue
+            result = record.result if record.content == content else f"other tree: {record.result}"
+            log = self._file(step, "log")
+            rows.append((step.name, result if is_idle else "running", record.counts, _minutes(record.wall_seconds),
+                         _minutes(record.cpu_seconds), record.commit,
+                         str(log.relative_to(self._root) if log.is_relative_to(self._root) else log)))
+        widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+        for row in rows:
+            print("  ".join(map(str.ljust, row, widths)).rstrip())
+        passed, failed = (sum(row[1] == result for row in rows) for result in (PASSED, FAILED))
+        rest = len(steps) - passed - failed
+        print(f"\n{passed} passed, {failed} failed" + (f", {rest} not run" if rest else ""))
+        return passed == len(steps)
+
+    def _run(self, step: Step) -> None:
+        is_edited = self._git("status", "--porcelain")
+        record = Record(self._content(), self._git("rev-parse", "--short", "HEAD").strip() + ("+" if is_edited else ""))
+        # Saved first, so that not even a power cut leaves an older result beside the new log.
+        self._save(step, record)
+        log, began, cpu_before = self._file(step, "log"), time.monotonic(), _cpu_seconds()
+        try:
+            code = _execute(step.command, self._root, log)
+            result, counts = _judge(code, log.read_text(errors="replace"))
+            # If the tree was edited meanwhile, nobody knows which content was tested.
+            content = record.content if record.content == self._content() else "edited"
+            record = dataclasses.replace(record, result=result, counts=counts, content=content)
+        finally:
+            record = dataclasses.replace(record, wall_seconds=time.monotonic() - began, cpu_seconds=_cpu_seconds() - cpu_before)
+            self._save(step, record)
+        print(f"  {_minutes(record.wall_seconds)} {record.result}: {record.counts}", flush=True)
+
+    def _content(self) -> str:
+        """A digest of the files that git tracks or would add, without the documents."""
+        digest = hashlib.sha256()
+        for name in sorted(set(self._git("ls-files", "-z", "--cached", "--others", "--exclude-standard").split("\0"))):
+            path = self._root / name
+            if path.is_file() and (name == _EXECUTED_PAGE or not (name.startswith("docs/") or name.endswith(".md"))):
+                digest.update(name.encode() + hashlib.sha256(path.read_bytes()).digest())
+        return digest.hexdigest()
+
+    def _git(self, *arguments: str) -> str:
+        return subprocess.check_output(["git", *arguments], cwd=self._root, text=True)
+
+    def _file(self, step: Step, extension: str) -> Path:
+        return self._folder / f"{step.name.replace('/', '-')}.{extension}"
+
+    def _record(self, step: Step) -> Record | None:
+        try:
+            return Record(**json.loads(self._file(step, "json").read_text()))
+        except (FileNotFoundError, ValueError, TypeError):  # none, a torn one, or one of another format
+            return None
+
+    def _save(self, step: Step, record: Record) -> None:
+        self._file(step, "json").write_text(json.dumps(dataclasses.asdict(record)))
+
+    @contextlib.contextmanager
+    def _locked(self, step: Step) -> Iterator[bool]:
+        """False if another release check is running the step."""
+        self._folder.mkdir(parents=True, exist_ok=True)
+        with self._file(step, "lock").open("w") as lock:
+            try:
+                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                is_ours = True
+            except BlockingIOError:
+                is_ours = False
+            yield is_ours
+
+
+def _can_run(step: Step) -> bool:
+    return step.needs is None or bool(os.environ.get(step.needs))
+
+
+def _judge(code: int, output: str) -> tuple[str, str]:
+    """Result and counts. Without a closing line the exit code alone decides."""
+    found = _COUNTS.findall(output)
+    if not found:
+        return FAILED if code else PASSED, f"exit code {code}"
+    passed, failed, skipped = (int(count or 0) for count in found[-1])
+    counts = f"{passed} passed, {failed} failed" + (f", {skipped} skipped" if skipped else "")
+    if code and not failed:
+        counts += f", exit code {code}"
+    return FAILED if code or failed or not passed else PASSED, counts
+
+
+def _execute(command: str, root: Path, log: Path) -> int:
+    """Runs a command in a process group of its own, and shows the last line of its log now and then."""
+    environment = {name: value for name, value in os.environ.items() if not name.startswith("SLUICE") or name in _INHERITED}
+    began = time.monotonic()
+    with log.open("w") as output:
+        process = subprocess.Popen(command, shell=True, cwd=root, env=environment, process_group=0,
+                                   stdin=subprocess.DEVNULL, stdout=output, stderr=output)
+    try:
+        while True:
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                return process.wait(PROGRESS_SECONDS)
+            last_line = log.read_text(errors="replace").rstrip().rpartition("\n")[2]
+            print(f"  {_minutes(time.monotonic() - began)} {last_line.strip()[:110]}", flush=True)
+    finally:
+        _end_group(process)
+
+
+def _end_group(leader: "subprocess.Popen[bytes]") -> None:
+    """Waits for the whole group: a script ends at once, while the lab that it started still cleans up."""
+    deadline = time.monotonic() + CLEAN_UP_SECONDS
+    with contextlib.suppress(ProcessLookupError):
+        os.killpg(leader.pid, signal.SIGTERM)
+        try:
+            while time.monotonic() < deadline:
+                time.sleep(0.05)
+                leader.poll()
+                os.killpg(leader.pid, 0)
+        finally:  # also at a second Ctrl-C
+            os.killpg(leader.pid, signal.SIGKILL)
+
+
+def _cpu_seconds() -> float:
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime
+
+
+def _minutes(seconds: float) -> str:
+    return f"{int(seconds) // 60:3}:{int(seconds) % 60:02}"
+
+
+def main(check: Check, steps: Sequence[Step], words: Sequence[str]) -> int:
+    parser = argparse.ArgumentParser(prog="./scripts/release-check", description=__doc__)
+    parser.add_argument("names", nargs="*", metavar="STEP", help="a step such as fuzz/wire, or a group such as fuzz (all)")
+    only = parser.add_mutually_exclusive_group()
+    only.add_argument("--list", action="store_true", help="show the steps and their commands, and run nothing")
+    only.add_argument("--table", action="store_true", help="show the results so far, and run nothing")
+    arguments = parser.parse_args(words)
+
+    def named(name: str) -> list[Step]:
+        found = [step for step in steps if name in (step.name, step.name.partition("/")[0])]
+        return found or parser.error(f"no such step: {name}; --list shows them")
+    selected = list(dict.fromkeys(step for name in arguments.names for step in named(name))) or steps
+
+    if arguments.list:
+        for step in selected:
+            print(f"{step.name:20}{step.command}")
+        return 0
+    if not arguments.table:
+        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+            if signal.getsignal(number) != signal.SIG_IGN:  # as nohup leaves it
+                signal.signal(number, signal.default_int_handler)
+        try:
+            check.run(selected)
+        except KeyboardInterrupt:
+            print("\ninterrupted: the same command resumes")
+        print()
+    return 0 if check.table(selected) else 1
+
+
+if __name__ == "__main__":
+    checkout = Path(__file__).resolve().parents[1]
+    target = Path(os.environ.get("CARGO_TARGET_DIR") or checkout / "target").resolve()
+    sys.exit(main(Check(checkout, target / "release-check"), all_steps(checkout), sys.argv[1:]))
