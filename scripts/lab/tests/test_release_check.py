@@ -1,6 +1,7 @@
 """The release check resumes, and counts only what has passed on the present tree."""
 
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -9,6 +10,7 @@ import unittest
 from pathlib import Path
 
 import release_check
+from lab.e2e import catalog
 from lab.netns import PATIENCE, start_time, wait_until
 
 # Its arguments are the checkout, the steps and the command line. Each step first adds its name to target/ran.
@@ -131,3 +133,8 @@ class ReleaseCheckTest(unittest.TestCase):
         checkout = Path(release_check.__file__).parents[1]
         names = {step.name for step in release_check.all_steps(checkout)}
         self.assertLessEqual({f"fuzz/{path.stem}" for path in checkout.glob("fuzz/targets/*.rs")} | {"appliance/vm"}, names)
+
+    def test_the_parts_of_the_delay_run_exist(self):
+        soak = Path(release_check.__file__).with_name("soak").read_text()
+        names = re.search(r"^DELAYED_PARTS=\((.+)\)", soak, re.MULTILINE)[1].split()
+        self.assertCountEqual(catalog.discover(names), names)
