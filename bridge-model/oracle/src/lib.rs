@@ -17,6 +17,7 @@
 //!   `-- classify, learn, walk: which bridge, who sent it, where to (sections 3 and 4)
 //!         `-- suppress: an ARP/ND request that is answered here
 //! site, overlay: topology queries, for this host and for its peers
+//! generate: random sites and frames to compare on
 //! ```
 #![forbid(unsafe_code)]
 
@@ -25,6 +26,7 @@ mod classify;
 mod fdb;
 mod forward;
 mod fragment;
+pub mod generate;
 mod groups;
 mod learn;
 mod leases;

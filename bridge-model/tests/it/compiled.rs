@@ -16,8 +16,7 @@ use bridge_model::compile::{
 use bridge_model::topology::Topology;
 use bridge_model::types::{BridgePortId, Fid, VlanId};
 
-use crate::admission::SITE;
-use crate::world::{name, topology, view};
+use crate::support::{SITE, name, topology, view};
 
 fn vid(raw: u16) -> VlanId {
     VlanId::new(raw).unwrap()
@@ -94,7 +93,7 @@ fn failed_compile_leaves_assigned_ids_unchanged() {
     }
     let mut wide = view.clone();
     for index in 0..8 {
-        wide.interfaces.extend(crate::world::view(&[&format!("x{index}")]).interfaces);
+        wide.interfaces.extend(crate::support::view(&[&format!("x{index}")]).interfaces);
     }
     let error = compile(&bad, &wide, &mut numbering).unwrap_err();
     assert_eq!(
@@ -228,4 +227,13 @@ fn port_id_is_stable_when_other_ports_change() {
     assert_eq!(numbering.port_id(&name("a")), Some(before[0]), "the free number is taken");
     assert_eq!(numbering.port_id(&name("t")), Some(before[3]));
     assert_eq!(compiled.tables.ports.len(), 4);
+}
+
+#[test]
+fn section_1_ports_of_other_hosts_are_not_compiled() {
+    let mut numbering = Numbering::default();
+    let compiled =
+        compile(&topology(SITE), &view(&["eth1", "vm1", "vm2", "vm3"]), &mut numbering).unwrap();
+    assert_eq!(compiled.tables.ports.len(), 4);
+    assert!(numbering.port_id(&name("far")).is_none());
 }

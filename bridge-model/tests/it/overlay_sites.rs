@@ -17,7 +17,7 @@ use ipnet::IpNet;
 use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
 
-use crate::world::name;
+use crate::support::name;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 const HOSTS: [&str; 3] = ["a", "b", "c"];
@@ -341,6 +341,8 @@ fn assert_limits(site: &Topology) {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(96))]
+
     #[test]
     fn yaml_is_accepted_iff_site_is_valid_and_round_trips(site in any_site()) {
         let yaml = site::to_yaml(&site);

@@ -18,7 +18,7 @@ use bridge_model::topology::{
 };
 use bridge_model::types::{MacAddr, Revision, VlanId};
 
-use crate::world::name;
+use crate::support::name;
 
 /// A replicated state under test, with the log index of its last command and a simulated clock.
 #[derive(Clone, Default)]

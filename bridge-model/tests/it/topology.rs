@@ -4,8 +4,7 @@
 use bridge_model::topology::{Change, Kind, ObjectRef, Prune, Topology};
 use proptest::prelude::*;
 
-use crate::admission::SITE;
-use crate::world::topology;
+use crate::support::{SITE, site, topology};
 
 #[test]
 fn section_1_removing_referenced_object_reports_its_referrers() {
@@ -84,6 +83,24 @@ fn section_1_references_to_zones_and_tunnels_are_tracked() {
     without.tunnels.clear();
     let errors = without.check().unwrap_err();
     assert_eq!((errors.len(), errors[0].code()), (1, "missing_reference"));
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(96))]
+
+    #[test]
+    fn generated_site_round_trips_through_yaml(site in site()) {
+        let yaml = bridge_model::site::to_yaml(&site);
+        let read = bridge_model::site::parse("x", &yaml);
+        prop_assert_eq!(read.map_err(|errors| errors.to_string()), Ok(site), "{}", yaml);
+    }
+
+    #[test]
+    fn site_diff_is_empty_iff_sites_are_equal(old in site(), new in site()) {
+        prop_assert_eq!(old.diff(&new).is_empty(), old == new);
+        prop_assert!(old.diff(&old.clone()).is_empty());
+        prop_assert_eq!(old.diff(&new).len(), new.diff(&old).len());
+    }
 }
 
 proptest! {

@@ -12,11 +12,10 @@ use fwd::counters::Snapshot;
 use fwd::heap::HeapFrame;
 use fwd::mac::Isa;
 use fwd::{BURST, FrameBurst};
+use oracle::generate::{self, Random};
 
 use crate::bench::{Bench, HZ};
-use crate::generate;
 use crate::overlay;
-use crate::random::Random;
 
 fn frames() -> u64 {
     std::env::var("SLUICE_FRAMES").ok().and_then(|text| text.parse().ok()).unwrap_or(40_000)
@@ -24,8 +23,11 @@ fn frames() -> u64 {
 
 /// Returns a single-host topology or, with `spans`, one whose bridges span hosts.
 fn any_topology(random: &mut Random, seed: u64, spans: bool) -> Topology {
-    let topology =
-        if spans { overlay::topology(random, seed) } else { generate::topology(random, seed) };
+    let topology = if spans {
+        generate::overlay::topology(random, seed)
+    } else {
+        generate::topology(random, seed)
+    };
     generate::with_rate_limits(topology, seed >> 12)
 }
 

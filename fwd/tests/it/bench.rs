@@ -1,5 +1,6 @@
 //! A minimal daemon for tests: compiles, builds and publishes images, and steps one worker and the learner.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,9 +10,9 @@ use bridge_model::compile::{
 };
 use bridge_model::topology::Topology;
 use bridge_model::types::{Epoch, IndividualMac, InterfaceId, MacAddr};
-use fwd::counters::{CounterLayout, CounterSlots, Snapshot, WorkerCounters, counters};
+use fwd::counters::{CounterLayout, CounterSlots, Owner, Snapshot, WorkerCounters, counters};
 use fwd::heap::{HeapFrame, HeapIo};
-use fwd::mac::{Isa, Seed};
+use fwd::mac::{EntryView, Isa, Seed};
 use fwd::{
     BURST, DropSample, FrameBurst, Image, Learner, LearnerOptions, ProtocolFrame, Publisher,
     PuntFrame, Worker, WorkerParts, publication,
@@ -51,6 +52,8 @@ pub(crate) struct Bench {
     pub(crate) image: Arc<Image>,
     pub(crate) underlay: UnderlayTable,
     pub(crate) tables: Tables,
+    /// The owner of the counter and the reason of each drop that `observe` last returned.
+    pub(crate) charged: Vec<(Owner, DropReason)>,
     before: Snapshot,
     epoch: u64,
 }
@@ -139,6 +142,7 @@ impl Bench {
             image,
             underlay: compiled.tables.underlay.clone(),
             tables: compiled.tables,
+            charged: Vec::new(),
             before: Snapshot::default(),
             epoch: 1,
         }
@@ -220,19 +224,21 @@ impl Bench {
         let sent = self.io.take();
         let (then, now) = (self.before.accounting(), after.accounting());
         assert_eq!(now.sent - then.sent, sent.len() as u64);
-        let mut dropped = Vec::new();
+        self.charged.clear();
         let mut consumed = Vec::new();
         for (slot, port) in after.ports.iter().enumerate() {
             let old = self.before.ports.get(slot).copied().unwrap_or_default();
             for reason in DropReason::ALL {
                 let count = port.drops[reason.index()] - old.drops[reason.index()];
-                dropped.extend((0..count).map(|_| *reason));
+                self.charged
+                    .extend((0..count).map(|_| (self.slots.owners()[slot].clone(), *reason)));
             }
             for reason in PuntReason::ALL {
                 let count = port.consumed[reason.index()] - old.consumed[reason.index()];
                 consumed.extend((0..count).map(|_| *reason));
             }
         }
+        let mut dropped: Vec<_> = self.charged.iter().map(|(_, reason)| *reason).collect();
         dropped.sort_unstable();
         consumed.sort_unstable();
         self.before = after;
@@ -241,9 +247,20 @@ impl Bench {
 
     /// Returns every valid learned entry by name, in the oracle's format.
     pub(crate) fn learned(&self) -> Vec<Learned> {
-        let mut learned: Vec<Learned> = self
-            .learner
-            .entries()
+        self.named(self.learner.entries())
+    }
+
+    /// Like [`Self::learned`], but saves reading the whole table if it has no other MACs than `likely`.
+    pub(crate) fn learned_likely(&self, likely: &BTreeSet<IndividualMac>) -> Vec<Learned> {
+        let fids = self.image.fids().filter(|fid| self.learner.learned_in_fid(*fid) > 0);
+        let keys = fids.flat_map(|fid| likely.iter().map(move |mac| (fid, *mac)));
+        let found = self.named(keys.filter_map(|(fid, mac)| self.learner.get(fid, mac)));
+        let table = self.learner.statistics();
+        if found.len() as u64 == table.entries - table.statics { found } else { self.learned() }
+    }
+
+    fn named(&self, entries: impl Iterator<Item = EntryView>) -> Vec<Learned> {
+        let mut learned: Vec<Learned> = entries
             .filter(|entry| !entry.is_static)
             .map(|entry| {
                 let (domain, vid_in_domain) = self.numbering.domain_of(entry.fid).unwrap();

@@ -10,12 +10,11 @@ use bridge_model::types::{InterfaceId, MacAddr, Name};
 use fwd::capture::{self, CAPTURES, CaptureId, Event, FidRange, Reader, Selection};
 use fwd::counters::{Owner, PortSlot};
 use fwd::mac::Isa;
+use oracle::generate::{self, Random, name, vid};
 use wire::filter::{Filter, Instruction, Tags};
 
 use crate::bench::{Bench, LAYOUT, Observed};
-use crate::generate::{self, name, vid};
-use crate::random::Random;
-use crate::{overlay, tunnels};
+use crate::tunnels;
 
 const NOW: Duration = Duration::from_secs(1);
 const RING: usize = 1 << 20;
@@ -79,7 +78,7 @@ fn of_type(ether_type: u32) -> Filter {
 fn unfiltered_capture_has_every_received_sent_and_dropped_frame() {
     for seed in 0..4 {
         let mut random = Random::new(seed);
-        let topology = overlay::topology(&mut random, seed);
+        let topology = generate::overlay::topology(&mut random, seed);
         let mut bench = Bench::new(topology, generate::view(), Isa::detect());
         let all = Selection { drops: DropReason::ALL.into(), ..Selection::default() };
         let mut reader = start(&mut bench, all, RING);

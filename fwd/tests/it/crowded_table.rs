@@ -7,9 +7,9 @@ use bridge_model::site;
 use bridge_model::types::InterfaceId;
 use fwd::BURST;
 use fwd::mac::Isa;
+use oracle::generate;
 
 use crate::bench::{Bench, Observed};
-use crate::generate;
 use crate::leases::frame;
 
 const NOW: Duration = Duration::from_secs(1);

@@ -6,20 +6,30 @@
 
 use std::time::Duration;
 
-use bridge_model::catalog::reason::PuntReason;
 use bridge_model::compile::Scope;
 use bridge_model::topology::Topology;
 use bridge_model::types::{InterfaceId, Name};
+use fwd::BURST;
 use fwd::mac::Isa;
-use fwd::{BURST, PUNT_LEN};
+use oracle::generate::{self, Random};
 use oracle::{Oracle, Outcome};
 
 use crate::bench::{Bench, Observed};
-use crate::generate;
-use crate::random::Random;
+use crate::invariants::check_payloads;
+use crate::pair::Pair;
 
 pub(crate) fn cases() -> u64 {
     std::env::var("SLUICE_CASES").ok().and_then(|text| text.parse().ok()).unwrap_or(10)
+}
+
+/// The instruction sets for one of many seeds: all in a long run, and otherwise each in turn.
+pub(crate) fn isas(seed: u64) -> Vec<Isa> {
+    let all: Vec<Isa> = Isa::available().collect();
+    if std::env::var_os("SLUICE_CASES").is_some() {
+        all
+    } else {
+        vec![all[seed as usize % all.len()]]
+    }
 }
 
 /// Converts an oracle outcome to the expected observation, with sorted copies.
@@ -58,80 +68,29 @@ fn run_random_frames(seed: u64, isa: Isa, steps: usize) {
     let mut random = Random::new(seed);
     let topology = generate::with_rate_limits(generate::topology(&mut random, seed), seed);
     let view = generate::random_view(&mut random);
-    let mut oracle = Oracle::new(topology.clone(), view.clone());
-    let mut bench = Bench::new(topology, view, isa);
-    // The oracle has no flap damping.
-    bench.learner.set_max_moves(u32::MAX);
+    let mut pair = Pair::of(topology, view, isa);
     // A whole run stays below the shortest ageing time.
-    let mut now = Duration::from_millis(1);
     for step in 0..steps {
         let at = format!("seed {seed}, step {step}, {}", isa.name());
         match random.below(100) {
-            0 => {
-                let scope = scope(&mut random, &bench);
-                oracle.flush(&scope);
-                bench.flush(&scope, now);
-            }
+            0 => pair.flush(&scope(&mut random, &pair.bench)),
             1 => {
                 let topology =
                     generate::with_rate_limits(generate::topology(&mut random, seed), seed);
-                let view = generate::random_view(&mut random);
-                oracle.tick(now);
-                oracle.reconfigure(topology.clone(), view.clone());
-                bench.reconfigure(topology, view, now);
+                pair.reconfigure(topology, generate::random_view(&mut random));
             }
-            2..=20 => now += Duration::from_micros(random.below(300_000) as u64),
+            2..=20 => pair.now += Duration::from_micros(random.below(300_000) as u64),
             _ => {
-                let interface = interface(&mut random);
-                let frame = generate::frame(&mut random);
-                let outcome = oracle.frame(now, interface, &frame);
-                let mut seen = bench.frame(now, interface, &frame);
-                seen.sent.sort();
-                assert_eq!(
-                    seen,
-                    expected(&outcome),
-                    "{at}: {frame:02x?} on interface {interface}\n{:#?}",
-                    bench.topology
-                );
-                check_punts(&mut bench, &outcome, &frame, &at);
+                let (interface, frame) = (interface(&mut random), generate::frame(&mut random));
+                let outcome = pair.send(interface, &frame, &at);
+                check_payloads(&pair.bench.view, interface, &frame, &outcome);
             }
         }
         if step % 64 == 63 {
-            assert_eq!(bench.learned(), oracle.learned(), "{at}");
+            pair.check_learned(&at);
         }
     }
-    assert_eq!(bench.learned(), oracle.learned(), "seed {seed}, {}", isa.name());
-}
-
-/// Asserts that a consumed frame, or a copy of a relayed BPDU, reached the control plane unchanged.
-pub(crate) fn check_punts(bench: &mut Bench, outcome: &Outcome, frame: &[u8], at: &str) {
-    let punt = bench.punts.pop().ok();
-    let len = frame.len();
-    let frame = &frame[..len.min(PUNT_LEN)];
-    match (outcome, punt) {
-        (
-            Outcome::Consumed(
-                PuntReason::UnderlayNeighbor
-                | PuntReason::UnderlayIcmp
-                | PuntReason::UnderlayMembership
-                | PuntReason::HostMessage
-                | PuntReason::Bfd
-                | PuntReason::Fragment,
-            ),
-            None,
-        ) => {}
-        (Outcome::Consumed(reason), Some(punt)) => {
-            assert_eq!((punt.reason, punt.len as usize), (*reason, len), "{at}");
-            assert_eq!((&*punt.bytes, punt.relayed), (frame, false), "{at}");
-        }
-        (Outcome::Sent { .. } | Outcome::Dropped(_) | Outcome::Answered(_), Some(punt)) => {
-            assert!(matches!(punt.reason, PuntReason::Bpdu | PuntReason::Pvst), "{at}");
-            assert!(punt.relayed && *punt.bytes == *frame, "{at}");
-        }
-        (Outcome::Consumed(_), None) => panic!("{at}: consumed and gone"),
-        (_, None) => {}
-    }
-    assert!(bench.punts.pop().is_err(), "{at}: one frame, one punt");
+    pair.check_learned(&format!("seed {seed}, {}", isa.name()));
 }
 
 #[test]

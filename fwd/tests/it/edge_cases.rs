@@ -13,10 +13,10 @@ use fwd::counters::{CounterLayout, Owner, PortSlot, Traffic};
 use fwd::heap::HeapFrame;
 use fwd::mac::{EntryView, Isa, LearnEvent};
 use fwd::{Frame as _, LEARN_RING};
+use oracle::generate::{self, name, vid};
 use wire::tunnel::Mark;
 
 use crate::bench::Bench;
-use crate::generate::{self, name, vid};
 
 const NOW: Duration = Duration::from_secs(1);
 /// Trunks 0 and 1, access ports 2, 3 and 4.
@@ -308,29 +308,6 @@ fn frames_with_unknown_vids_are_counted_per_trunk_and_vid() {
         [10, 300, 4094].map(|raw| bench.counters.vid(block, vid(raw)).unknown)
     };
     assert_eq!((unknown("t0"), unknown("t1")), ([0, 2, 1], [0, 1, 0]));
-}
-
-#[test]
-fn active_mac_stays_and_silent_mac_ages_out() {
-    let mut bench = bench_of(&SITE.replace("name: web}]", "name: web, ageing: 10s}]"));
-    let ms = Duration::from_millis;
-    let (ann, bob) = (frame(BROADCAST, ANN, None), frame(BROADCAST, BOB, None));
-    bench.frame(ms(1), A2, &ann);
-    bench.frame(ms(1), A3, &bob);
-    let mut now = ms(1);
-    let mut gone = None;
-    while now < ms(14_000) {
-        bench.wait(now, now + ms(200), ms(50));
-        now += ms(200);
-        bench.frame(now, A2, &ann);
-        if gone.is_none() && bench.learned().len() == 1 {
-            gone = Some(now);
-        }
-    }
-    let gone = gone.expect("Bob is gone");
-    assert!(gone > ms(10_000), "not before his time: {gone:?}");
-    assert!(gone < ms(13_500), "not much after it: {gone:?}");
-    assert_eq!(bench.frame(now, A4, &frame(ANN, BOB, None)).sent[0].0, A2);
 }
 
 #[test]

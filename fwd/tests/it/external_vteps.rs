@@ -8,12 +8,12 @@ use bridge_model::lacp::Distribution;
 use bridge_model::site;
 use bridge_model::types::{InterfaceId, MacAddr, Vni};
 use fwd::mac::Isa;
+use oracle::generate::{self, name};
 use wire::ethernet;
 use wire::ip::{self, Datagram};
 use wire::tunnel::{Mark, vxlan_header};
 
 use crate::bench::Bench;
-use crate::generate::{self, name};
 use crate::leases::frame;
 
 const TRUNK: InterfaceId = InterfaceId(0);

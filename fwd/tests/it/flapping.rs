@@ -9,11 +9,10 @@ use fwd::heap::HeapFrame;
 use fwd::mac::{Isa, LearnEvent};
 use fwd::{MAX_MOVES, QUIET};
 use oracle::Oracle;
+use oracle::generate::{self, Random, end_host, name};
 use rtrb::RingBuffer;
 
 use crate::bench::Bench;
-use crate::generate::{self, end_host, name};
-use crate::random::Random;
 
 const SITE: &str = "
 hosts:

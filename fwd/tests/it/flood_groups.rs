@@ -10,6 +10,7 @@ use bridge_model::site;
 use bridge_model::types::{InterfaceId, MacAddr, Name, Vni};
 use fwd::mac::Isa;
 use oracle::Oracle;
+use oracle::generate::{self, name};
 use wire::ethernet;
 use wire::ip::{self, Datagram, Packet};
 use wire::membership::group_mac;
@@ -17,7 +18,6 @@ use wire::tunnel::{Mark, vxlan_header};
 
 use crate::bench::{Bench, Observed};
 use crate::differential::expected;
-use crate::generate::{self, name};
 use crate::leases::frame;
 
 const NOW: Duration = Duration::from_secs(1);

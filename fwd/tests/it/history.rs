@@ -7,9 +7,9 @@ use bridge_model::site;
 use bridge_model::types::InterfaceId;
 use fwd::mac::Isa;
 use fwd::{LearnCause, MAX_MOVES, Step};
+use oracle::generate::{self, end_host, name};
 
 use crate::bench::Bench;
-use crate::generate::{self, end_host, name};
 
 const SITE: &str = "
 hosts: [{name: gw}]

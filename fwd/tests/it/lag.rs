@@ -11,9 +11,9 @@ use bridge_model::types::InterfaceId;
 use fwd::ProtocolEvent;
 use fwd::counters::Owner;
 use fwd::mac::Isa;
+use oracle::generate::{self, name};
 
 use crate::bench::Bench;
-use crate::generate::{self, name};
 use crate::leases::run_iteration;
 
 const NOW: Duration = Duration::from_secs(1);

@@ -9,9 +9,9 @@ use fwd::FrameBurst;
 use fwd::counters::Owner;
 use fwd::heap::HeapFrame;
 use fwd::mac::Isa;
+use oracle::generate::{self, name, vid};
 
 use crate::bench::{Bench, Observed};
-use crate::generate::{self, name, vid};
 
 const NOW: u64 = 1_000_000_000;
 const BROADCAST: u64 = 0xffff_ffff_ffff;

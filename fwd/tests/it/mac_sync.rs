@@ -7,9 +7,9 @@ use bridge_model::site;
 use bridge_model::types::{BridgePortId, Fid, IndividualMac, InterfaceId, MacAddr, Name};
 use fwd::mac::Isa;
 use fwd::{AnnounceResult, Change};
+use oracle::generate::{self, name};
 
 use crate::bench::Bench;
-use crate::generate::{self, name};
 
 const NOW: Duration = Duration::from_secs(1);
 const ANN: u64 = 0x0200_0000_000a;

@@ -7,10 +7,9 @@ use bridge_model::types::InterfaceId;
 use fwd::Frame;
 use fwd::heap::HeapFrame;
 use fwd::mac::Isa;
+use oracle::generate::{self, Random};
 
 use crate::bench::{Bench, HZ, Observed};
-use crate::random::Random;
-use crate::{generate, overlay};
 
 const NOW: Duration = Duration::from_secs(1);
 const TRUNK: InterfaceId = InterfaceId(0);
@@ -40,7 +39,7 @@ fn tso_frame_is_forwarded_like_its_first_segment() {
     let mut passed = 0;
     for seed in 0..12 {
         let mut random = Random::new(seed);
-        let topology = overlay::topology(&mut random, seed);
+        let topology = generate::overlay::topology(&mut random, seed);
         let mut bench = Bench::new(topology, generate::view(), Isa::detect());
         for _ in 0..1500 {
             let mut segment = generate::frame(&mut random);

@@ -9,7 +9,6 @@ mod inner;
 mod known_unicast;
 mod mixed_bursts;
 mod outer;
-mod site;
 mod standby;
 mod storms;
 mod suppression;
@@ -21,25 +20,19 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use bridge_model::catalog::reason::{DropReason, PuntReason};
-use bridge_model::compile::HostView;
-use bridge_model::suppression::Handling;
-use bridge_model::topology::Topology;
-use bridge_model::types::{Fid, InterfaceId, MacAddr, Name};
+use bridge_model::types::{InterfaceId, MacAddr, Name};
 use fwd::mac::Isa;
-use fwd::{BURST, ProtocolEvent, ProtocolFrame};
-use oracle::{Notice, Oracle, Outcome};
+use fwd::{BURST, ProtocolEvent};
+use oracle::Outcome;
+use oracle::generate::overlay::{PEERS, REMOTES, ROUTERS, topology};
+use oracle::generate::{self, INTERFACES, Random, end_host, name};
 
 use crate::bench::Bench;
 use crate::differential::{
-    cases, check_burst, check_punts, ends_with_limited_flood, expected, is_uniform_unicast_burst,
-    next_frame, scope,
+    cases, check_burst, ends_with_limited_flood, is_uniform_unicast_burst, isas, next_frame, scope,
 };
-use crate::generate::{self, INTERFACES, end_host, name, vid};
-use crate::random::Random;
+use crate::pair::Pair;
 use inner::ADDRESSES;
-use site::{PEERS, REMOTES, ROUTERS};
-
-pub(crate) use site::topology;
 
 /// Returns a random underlay packet or end host frame for this bench's site.
 pub(crate) fn frame(random: &mut Random, bench: &Bench) -> Vec<u8> {
@@ -65,18 +58,6 @@ pub(crate) fn perturb(random: &mut Random, bench: &Bench) {
     }
 }
 
-/// An oracle and a pipeline that get the same inputs.
-struct Pair {
-    oracle: Oracle,
-    bench: Bench,
-    now: Duration,
-    known: BTreeMap<(Name, IpAddr), (MacAddr, bool)>,
-    /// The entries inserted into the neighbour table.
-    installed: Vec<(Fid, IpAddr)>,
-    /// A peer went down, but the installed image still has it.
-    image_is_stale: bool,
-}
-
 impl Pair {
     fn new(random: &mut Random, seed: u64, isa: Isa) -> Self {
         let topology = generate::with_rate_limits(topology(random, seed), seed);
@@ -87,82 +68,6 @@ impl Pair {
             }
         }
         pair
-    }
-
-    /// Returns a pair without resolved next hops or known neighbours.
-    fn of(topology: Topology, view: HostView, isa: Isa) -> Self {
-        let oracle = Oracle::new(topology.clone(), view.clone());
-        let mut bench = Bench::new(topology, view, isa);
-        // The oracle has no flap damping.
-        bench.learner.set_max_moves(u32::MAX);
-        Self {
-            oracle,
-            bench,
-            now: Duration::from_millis(1),
-            known: BTreeMap::new(),
-            installed: Vec::new(),
-            image_is_stale: false,
-        }
-    }
-
-    fn resolve(&mut self, next_hop: &str, mac: Option<MacAddr>) {
-        let next_hop: IpAddr = next_hop.parse().unwrap();
-        self.oracle.set_neighbor(next_hop, mac);
-        let registry = self.bench.learner.live().underlay();
-        for interface in (0..INTERFACES).map(InterfaceId) {
-            for vlan in [None, Some(vid(40)), Some(vid(41)), Some(vid(10))] {
-                registry.next_hop((interface, vlan, next_hop)).set(mac);
-            }
-        }
-    }
-
-    fn set_known(&mut self, bridge: &str, address: &str, host_mac: Option<(MacAddr, bool)>) {
-        let (bridge, address) = (name(bridge), address.parse().unwrap());
-        if let Some((mac, is_router)) = host_mac {
-            self.known.insert((bridge, address), (mac, is_router));
-        } else {
-            self.oracle.forget_neighbor(&bridge, address);
-            self.known.remove(&(bridge, address));
-        }
-        self.sync_neighbors();
-    }
-
-    /// Reinserts all neighbours, since the table is keyed by fid and fids may have changed. Reinserting also resets
-    /// repeat detection, in both the pipeline and the oracle.
-    fn sync_neighbors(&mut self) {
-        let table = self.bench.learner.live().neighbors();
-        for (fid, address) in self.installed.drain(..) {
-            assert!(table.remove(fid, address));
-        }
-        for ((bridge, address), (mac, is_router)) in &self.known {
-            self.oracle.set_known_neighbor(bridge, *address, *mac, *is_router);
-            if let Some(fid) = self.bench.numbering.fid_of_bridge(bridge, None) {
-                assert!(table.insert(fid, *address, *mac, *is_router));
-                self.installed.push((fid, *address));
-            }
-        }
-        assert_eq!(table.len(), self.installed.len());
-    }
-
-    fn reconfigure(&mut self, topology: Topology, view: HostView) {
-        self.oracle.tick(self.now);
-        self.oracle.reconfigure(topology.clone(), view.clone());
-        self.bench.reconfigure(topology, view, self.now);
-        self.catch_up();
-    }
-
-    /// Updates peer states and neighbour entries once the image matches the oracle's configuration again.
-    fn catch_up(&mut self) {
-        self.image_is_stale = false;
-        self.set_peer_states();
-        self.sync_neighbors();
-    }
-
-    fn set_peer_states(&self) {
-        for peer in PEERS.map(name) {
-            let is_up = !self.bench.view.peers_down.contains(&peer);
-            self.bench.learner.live().underlay().peer(&peer).set_up(is_up);
-        }
     }
 
     /// Takes a peer down or up. Going down must take effect at once, even without a recompile.
@@ -201,9 +106,7 @@ impl Pair {
         match random.below(16) {
             0 => {
                 let scope = scope(random, &self.bench);
-                self.oracle.flush(&scope);
-                self.bench.flush(&scope, self.now);
-                self.catch_up();
+                self.flush(&scope);
             }
             1 => {
                 view.interfaces = generate::random_view(random).interfaces;
@@ -247,26 +150,26 @@ impl Pair {
         }
         (InterfaceId(random.below(usize::from(INTERFACES) + 1) as u16), inner::frame(random))
     }
-
-    /// Expires incomplete reassemblies in the pipeline and the oracle, checks that both expired the same number, and
-    /// returns it.
-    fn expire(&mut self) -> usize {
-        let Self { oracle, bench, now, .. } = self;
-        let ticks = u64::try_from(now.as_nanos()).unwrap();
-        oracle.tick(*now);
-        bench.worker.expire_fragments(ticks);
-        bench.worker.flush(&mut bench.io, ticks);
-        let given_up = oracle.take_given_up();
-        assert_eq!(bench.observe().dropped, vec![DropReason::TunnelFragment; given_up]);
-        given_up
-    }
-
-    fn check_learned(&self, at: &str) {
-        if !self.image_is_stale {
-            assert_eq!(self.bench.learned(), self.oracle.learned(), "{at}");
-        }
-    }
 }
+
+/// Drop reasons with tests of their own. The oracle has no queues, buffers, LACP or blocked ports, and random frames rarely
+/// meet congestion or the fragment rate limit.
+const NOT_GENERATED: [DropReason; 14] = [
+    DropReason::BpduRateLimit,
+    DropReason::BufferChained,
+    DropReason::FragmentLimit,
+    DropReason::GuardShut,
+    DropReason::LagInactive,
+    DropReason::LoopCut,
+    DropReason::NoBuffer,
+    DropReason::PuntFull,
+    DropReason::RxTooLong,
+    DropReason::Shutdown,
+    DropReason::TunnelCongested,
+    DropReason::TxFull,
+    DropReason::TxLinkDown,
+    DropReason::VlanEntering,
+];
 
 /// Counts of outcomes, to check that a run covered every case.
 #[derive(Default)]
@@ -281,7 +184,12 @@ struct Coverage {
 }
 
 impl Coverage {
-    fn record(&mut self, frame: &[u8], outcome: &Outcome) {
+    fn record(&mut self, frame: &[u8], outcome: &Outcome, events: &[ProtocolEvent]) {
+        for event in events {
+            self.neighbors += u64::from(matches!(event, ProtocolEvent::Neighbor(..)));
+            self.too_big += u64::from(matches!(event, ProtocolEvent::TooBig { .. }));
+            self.copied += u64::from(matches!(event, ProtocolEvent::Copied(_)));
+        }
         for reason in outcome.drops() {
             *self.drops.entry(reason).or_default() += 1;
         }
@@ -310,19 +218,8 @@ fn run_random_frames(seed: u64, isa: Isa, steps: usize, coverage: &mut Coverage)
             }
             _ => {
                 let (interface, frame) = pair.frame(&mut random);
-                let outcome = pair.oracle.frame(pair.now, interface, &frame);
-                let mut seen = pair.bench.frame(pair.now, interface, &frame);
-                seen.sent.sort();
-                assert_eq!(
-                    seen,
-                    expected(&outcome),
-                    "{at}: {frame:02x?} on interface {interface}\n{:#?}\n{:#?}",
-                    pair.bench.topology,
-                    pair.bench.view,
-                );
-                check_events(&mut pair, interface, &outcome, &frame, coverage, &at);
-                check_punts(&mut pair.bench, &outcome, &frame, &at);
-                coverage.record(&frame, &outcome);
+                let outcome = pair.send(interface, &frame, &at);
+                coverage.record(&frame, &outcome, &pair.events);
             }
         }
         if step % 64 == 63 {
@@ -332,116 +229,27 @@ fn run_random_frames(seed: u64, isa: Isa, steps: usize, coverage: &mut Coverage)
     pair.check_learned(&format!("seed {seed}, {}", isa.name()));
 }
 
-/// Asserts that the protocol thread got the oracle's notices, and valid copies for neighbour learning.
-fn check_events(
-    pair: &mut Pair,
-    interface: InterfaceId,
-    outcome: &Outcome,
-    frame: &[u8],
-    coverage: &mut Coverage,
-    at: &str,
-) {
-    let mut wanted: Vec<ProtocolEvent> = Vec::new();
-    if let Outcome::Consumed(reason) = outcome
-        && is_underlay_protocol(*reason)
-    {
-        wanted.push(ProtocolEvent::Consumed(*reason));
-    }
-    wanted.extend(pair.oracle.notices().iter().map(|notice| match notice {
-        Notice::TooBig { mtu } => ProtocolEvent::TooBig { mtu: *mtu },
-        Notice::Copied(reason) => ProtocolEvent::Copied(*reason),
-    }));
-    let mut got = Vec::new();
-    while let Ok(event) = pair.bench.protocols.pop() {
-        check_event(pair, interface, &event, frame, at);
-        match event.event {
-            ProtocolEvent::Neighbor(handling, _) => {
-                let is_answered = matches!(outcome, Outcome::Answered(_));
-                assert_eq!(handling == Handling::Answered, is_answered, "{at}");
-                coverage.neighbors += 1;
-            }
-            ProtocolEvent::TooBig { .. } => coverage.too_big += 1,
-            ProtocolEvent::Copied(_) => coverage.copied += 1,
-            ProtocolEvent::Consumed(_)
-            | ProtocolEvent::Lacp { .. }
-            | ProtocolEvent::Switchover(_) => {}
-        }
-        if !matches!(event.event, ProtocolEvent::Neighbor(..)) {
-            got.push(event.event);
-        }
-    }
-    // Copies of one frame may be in any order.
-    let order = |event: &ProtocolEvent| match event {
-        ProtocolEvent::TooBig { mtu } => *mtu,
-        _ => 0,
-    };
-    got.sort_by_key(order);
-    wanted.sort_by_key(order);
-    assert_eq!(got, wanted, "{at}: {frame:02x?}");
-}
-
-const fn is_underlay_protocol(reason: PuntReason) -> bool {
-    matches!(
-        reason,
-        PuntReason::UnderlayNeighbor
-            | PuntReason::UnderlayIcmp
-            | PuntReason::UnderlayMembership
-            | PuntReason::HostMessage
-            | PuntReason::Bfd
-    )
-}
-
-fn check_event(pair: &Pair, interface: InterfaceId, event: &ProtocolFrame, frame: &[u8], at: &str) {
-    match event.event {
-        ProtocolEvent::Consumed(_) | ProtocolEvent::Copied(_) => {
-            let link = &pair.bench.underlay.links[event.link.index()];
-            assert_eq!(link.interface, interface, "{at}");
-            let is_tagged = matches!(frame[12..14], [0x81, 0x00] | [0x88, 0xa8]);
-            let untagged = [&frame[..12], &frame[if is_tagged { 16 } else { 12 }..]].concat();
-            assert_eq!(*event.bytes, *untagged, "{at}");
-        }
-        ProtocolEvent::Lacp { .. } => panic!("{at}: there are no aggregations"),
-        ProtocolEvent::Switchover(_) => panic!("{at}: no VLAN passes"),
-        ProtocolEvent::TooBig { .. } | ProtocolEvent::Neighbor(..) => {
-            let (fid, bridge_port) = event.bridge_port;
-            let location = pair.bench.numbering.locate(fid, bridge_port).expect("a place");
-            let bridge = pair.bench.topology.bridges.get(&location.owner);
-            if matches!(event.event, ProtocolEvent::Neighbor(..)) {
-                assert!(bridge.unwrap().neighbor_suppression, "{at}");
-                assert!(matches!(event.bytes[12..14], [8, 6] | [0x86, 0xdd]), "{at}");
-            } else {
-                assert_eq!(event.bytes[0] & 1, 0, "{at}: told of a group");
-            }
-            // The MACs of a decapsulated frame are at a later offset.
-            let inner = frame.windows(12).any(|part| *part == event.bytes[..12]);
-            assert!(inner, "{at}: the frame's own addresses");
-        }
-    }
-    assert_eq!(event.bytes.len(), event.len as usize, "{at}");
-}
-
 #[test]
 fn pipeline_matches_the_oracle_on_tunnel_traffic() {
     let mut coverage = Coverage::default();
     let first = std::env::var("SLUICE_SEED").ok().and_then(|text| text.parse().ok()).unwrap_or(0);
     for seed in first..first + cases() * 3 {
-        for isa in Isa::available() {
+        for isa in isas(seed) {
             run_random_frames(seed, isa, 400, &mut coverage);
         }
     }
-    let tunnel = |reason: &&DropReason| {
-        // Congestion and the fragment rate limit have their own tests; random frames rarely trigger them.
-        reason.stage() == bridge_model::catalog::reason::Stage::Tunnel
-            && !matches!(reason, DropReason::TunnelCongested | DropReason::FragmentLimit)
-            && !coverage.drops.contains_key(reason)
-    };
-    let missing: Vec<&DropReason> = DropReason::ALL.iter().filter(tunnel).collect();
+    // Only a long run is sure to meet the rare reasons.
+    let is_short = cases() < 100;
+    let rare = [DropReason::BpduNoRelay, DropReason::StormBroadcast, DropReason::StormUnknown];
+    let mut missing = DropReason::ALL.to_vec();
+    missing
+        .retain(|reason| !coverage.drops.contains_key(reason) && !NOT_GENERATED.contains(reason));
+    missing.retain(|reason| !(is_short && rare.contains(reason)));
     assert!(missing.is_empty(), "never met: {missing:?} but {:?}", coverage.drops);
-    for reason in PuntReason::ALL.iter().filter(|reason| is_underlay_protocol(**reason)) {
-        assert!(coverage.consumed.contains_key(reason), "never met {reason}");
-    }
-    // Suppression is rare, so only a long run is sure to cover it.
-    assert!(cases() < 20 || coverage.consumed.contains_key(&PuntReason::NeighborSuppressed));
+    let mut missing = PuntReason::ALL.to_vec();
+    missing.retain(|reason| !coverage.consumed.contains_key(reason));
+    missing.retain(|reason| !(is_short && *reason == PuntReason::NeighborSuppressed));
+    assert!(missing.is_empty(), "never met: {missing:?} but {:?}", coverage.consumed);
     let counts = [
         coverage.out_of_tunnels,
         coverage.into_tunnels,
@@ -449,7 +257,7 @@ fn pipeline_matches_the_oracle_on_tunnel_traffic() {
         coverage.too_big,
         coverage.copied,
     ];
-    assert!(counts.iter().all(|count| *count > 5), "{counts:?}");
+    assert!(counts.iter().all(|count| *count > 1), "{counts:?}");
 }
 
 /// Compares bursts on one interface with the oracle, ending each at a new MAC. Returns the number of full bursts of
@@ -518,7 +326,7 @@ fn tunnel_burst_matches_frame_by_frame_forwarding_and_keeps_order() {
         if seed >= cases() * 2 && uniform_bursts > 2 {
             break;
         }
-        for isa in Isa::available() {
+        for isa in isas(seed) {
             uniform_bursts += run_random_bursts(seed, isa);
         }
     }

@@ -12,11 +12,11 @@ use fwd::heap::{self, HeapFrame, HeapIo};
 use fwd::mac::Isa;
 use fwd::trace::{Step, Verdict, trace_frame};
 use fwd::{BURST, Worker, WorkerParts, publication};
+use oracle::generate::{self, name};
 use rtrb::RingBuffer;
 use wire::tunnel::Mark;
 
 use crate::bench::{Bench, HZ, INTERFACES, LAYOUT, Observed};
-use crate::generate::{self, name};
 use crate::leases::frame;
 
 const NOW: Duration = Duration::from_secs(1);

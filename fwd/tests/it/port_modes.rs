@@ -7,10 +7,10 @@ use bridge_model::site;
 use bridge_model::types::{InterfaceId, MacAddr};
 use fwd::mac::Isa;
 use oracle::Oracle;
+use oracle::generate;
 
 use crate::bench::{Bench, Observed};
 use crate::differential::expected;
-use crate::generate;
 
 const NOW: Duration = Duration::from_secs(1);
 const SITE: &str = "

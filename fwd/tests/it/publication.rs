@@ -13,10 +13,10 @@ use fwd::counters::{CounterSlots, Snapshot, counters};
 use fwd::heap::{HeapFrame, HeapIo};
 use fwd::mac::{Isa, Seed};
 use fwd::{FrameBurst, Image, Learner, LearnerOptions, Worker, WorkerParts, publication};
+use oracle::generate;
 use rtrb::RingBuffer;
 
 use crate::bench::{HZ, LAYOUT, compiled};
-use crate::generate;
 
 const WORKERS: usize = 2;
 

@@ -7,11 +7,11 @@ use bridge_model::catalog::reason::{DropReason, PuntReason};
 use bridge_model::site;
 use bridge_model::types::{InterfaceId, MacAddr, Tpid, VlanTag};
 use fwd::mac::Isa;
+use oracle::generate;
 use wire::neighbor::{Arp, Discovery};
 use wire::{bfd, ethernet, icmp, ip};
 
 use crate::bench::Bench;
-use crate::generate;
 
 /// The interface whose VLAN 40 is the underlay.
 const UP: InterfaceId = InterfaceId(6);

@@ -10,11 +10,11 @@ use fwd::BURST;
 use fwd::mac::Isa;
 use fwd::trace::{Learning, Step, trace_frame};
 use oracle::Oracle;
+use oracle::generate;
 use wire::tunnel::Mark;
 
 use crate::bench::Bench;
 use crate::differential::{check_burst, expected};
-use crate::generate;
 use crate::leases::frame;
 use crate::underlay::marked;
 

@@ -7,11 +7,11 @@ use bridge_model::catalog::reason::DropReason;
 use bridge_model::site;
 use bridge_model::types::{InterfaceId, MacAddr};
 use fwd::mac::Isa;
+use oracle::generate;
 use wire::ethernet;
 use wire::ip::{self, Datagram};
 
 use crate::bench::Bench;
-use crate::generate;
 
 const NOW: Duration = Duration::from_secs(1);
 

@@ -10,10 +10,10 @@ use bridge_model::replicated::NodeId;
 use bridge_model::site;
 use bridge_model::types::{InterfaceId, MacAddr, SegmentId};
 use fwd::mac::Isa;
+use oracle::generate::{self, name, vid};
 use wire::tunnel::Mark;
 
 use crate::bench::Bench;
-use crate::generate::{self, name, vid};
 use crate::leases::{egress_vids, frame, run_iteration};
 use crate::underlay::marked;
 

@@ -11,11 +11,11 @@ use fwd::counters::{Owner, PortSnapshot};
 use fwd::heap::HeapFrame;
 use fwd::mac::Isa;
 use fwd::{Frame as _, ProtocolEvent};
+use oracle::generate::{self, name, vid};
 use wire::inner::{InnerIp, mss_option};
 use wire::tunnel::Mark;
 
 use crate::bench::{Bench, Observed};
-use crate::generate::{self, name, vid};
 
 const NOW: Duration = Duration::from_secs(1);
 const BROADCAST: u64 = 0xffff_ffff_ffff;
@@ -274,15 +274,6 @@ fn frame_over_tunnel_mtu_is_counted_for_the_peer_and_reported() {
     // Oversized broadcasts are not reported.
     let seen = bench.frame(NOW, TRUNK, &frame(BROADCAST, Some(10), 1465 + 4));
     assert_eq!(seen.dropped, [DropReason::MtuExceeded; 3]);
-    assert!(bench.protocols.is_empty());
-}
-
-#[test]
-fn oversized_unknown_unicast_is_not_reported_as_too_big() {
-    let mut bench = bench();
-    let seen = bench.frame(NOW, TRUNK, &frame(0x0200_0000_0077, Some(10), 1465 + 4));
-    assert_eq!(seen.dropped, [DropReason::MtuExceeded; 3], "{seen:?}");
-    assert!(!seen.sent.is_empty(), "a local port has room for it");
     assert!(bench.protocols.is_empty());
 }
 

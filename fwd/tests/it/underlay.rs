@@ -10,6 +10,7 @@ use bridge_model::types::{InterfaceId, MacAddr, Name, Vni};
 use fwd::counters::{Owner, PortSnapshot, Traffic};
 use fwd::mac::Isa;
 use fwd::{BURST, ProtocolEvent};
+use oracle::generate::{self, name};
 use wire::ethernet;
 use wire::host_message::{self, Carrier};
 use wire::ip::{self, Datagram};
@@ -17,7 +18,6 @@ use wire::neighbor::Arp;
 use wire::tunnel::{Mark, gre_header, vxlan_header};
 
 use crate::bench::Bench;
-use crate::generate::{self, name};
 
 const NOW: Duration = Duration::from_secs(1);
 const ANN: u64 = 0x0200_0000_000a;
@@ -258,25 +258,6 @@ fn f9_flow_keeps_its_order_across_fast_and_slow_decap_paths() {
     let seen = bench.burst(NOW, UP, &slices);
     let expected: Vec<_> = numbers.map(|number| (A2, frame(ANN, BOB, number))).collect();
     assert_eq!(seen.sent, expected);
-}
-
-#[test]
-fn mac_move_between_ports_and_peers_applies_to_the_next_frame() {
-    let mut bench = bench();
-    bench.frame(NOW, A2, &frame(BROADCAST, ANN, 0));
-    let to_bob = |bench: &mut Bench| bench.frame(NOW, A2, &frame(BOB, ANN, 1)).sent;
-    let from_h2 = encapsulated(&bench, "192.0.2.2", Encap::Vxlan, 5001, &frame(ANN, BOB, 2));
-    let from_h3 = encapsulated(&bench, "192.0.2.3", Encap::Gre, 5001, &frame(ANN, BOB, 2));
-    bench.frame(NOW, UP, &from_h2);
-    let sent = to_bob(&mut bench);
-    assert_eq!((sent.len(), sent[0].0, &sent[0].1[30..34]), (1, UP, &[192, 0, 2, 2][..]));
-    bench.frame(NOW, A3, &frame(ANN, BOB, 2));
-    assert_eq!(to_bob(&mut bench), [(A3, frame(BOB, ANN, 1))]);
-    bench.frame(NOW, UP, &from_h3);
-    let sent = to_bob(&mut bench);
-    assert_eq!((sent.len(), &sent[0].1[30..34]), (1, &[192, 0, 2, 3][..]));
-    bench.frame(NOW, UP, &from_h2);
-    assert_eq!(&to_bob(&mut bench)[0].1[30..34], [192, 0, 2, 2]);
 }
 
 #[test]

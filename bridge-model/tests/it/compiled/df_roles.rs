@@ -14,7 +14,7 @@ use bridge_model::topology::{Topology, TrunkPort};
 use bridge_model::types::{IndividualMac, MacAddr, VlanId};
 
 use super::overlay::{SITE, compiled, down, flood, here, notes, site, with};
-use crate::world::{name, topology};
+use crate::support::{name, topology};
 
 /// A site whose gateway bridge has a trunk here and one on host `a`, with each VID up to 40 linked to its own bridge.
 pub(super) fn gateways(mode: &str) -> Topology {

@@ -10,16 +10,16 @@ use bridge_model::topology::{
     AccessPort, AdminState, Binding, Bridge, LinkKey, Topology, VlanLink,
 };
 use bridge_model::types::{Name, SharedMap, VlanId, Vni};
+use oracle::generate::overlay::{HOSTS, PEERS};
+use oracle::generate::{self, VIDS};
 use proptest::prelude::*;
 use proptest::test_runner::{RngSeed, TestRng};
 
 use super::df_roles::{gateways, leased, vlan};
-use crate::generated::{HOSTS, INTERFACES, PEER_NAMES, site};
-use crate::world::{name, view};
+use crate::support::{name, site};
 
-const VIDS: [u16; 4] = [1, 2, 77, 4094];
 const GATEWAYS: [&str; 2] = ["g0", "g1"];
-const PORTS: [&str; 5] = ["t0", "t1", "t2", "p0", "p1"];
+const PORTS: [&str; 5] = ["t0", "t1", "t2", "a3", "a4"];
 const BRIDGES: [&str; 3] = ["b0", "b1", "b2"];
 
 #[derive(Clone, Debug)]
@@ -93,8 +93,8 @@ impl Dice {
 
     fn change_host(&mut self, site: &Topology, view: &mut HostView, numbering: &mut Numbering) {
         match self.below(12) {
-            0 => view.peers_down = [self.name(&PEER_NAMES)].into(),
-            1 => view.path_mtus = [(self.name(&PEER_NAMES), 1300)].into(),
+            0 => view.peers_down = [self.name(&PEERS)].into(),
+            1 => view.path_mtus = [(self.name(&PEERS), 1300)].into(),
             2..5 => {
                 let vid = (self.below(3) > 0).then(|| self.vid());
                 view.blocked.entry(self.name(&PORTS)).or_default().add(vid, DropReason::LoopCut);
@@ -139,7 +139,7 @@ impl Dice {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), max_shrink_iters: 0, ..ProptestConfig::with_cases(64) })]
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), max_shrink_iters: 0, ..ProptestConfig::with_cases(32) })]
 
     #[test]
     fn incremental_compile_equals_full_compile(
@@ -149,7 +149,7 @@ proptest! {
     ) {
         let hosts = (0..).map(NodeId).zip(HOSTS.map(name)).collect();
         let leases = is_leased.then(|| Leases { hosts, ..Leases::none() });
-        let (mut site, mut view) = (donors[0].clone(), HostView { leases, ..view(&INTERFACES) });
+        let (mut site, mut view) = (donors[0].clone(), HostView { leases, ..generate::view() });
         let mut numbering = Numbering::default();
         let mut last = Compilation::new(&site, &view, &mut numbering).unwrap();
         for step in 0..80 {

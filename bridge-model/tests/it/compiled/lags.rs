@@ -15,7 +15,7 @@ use bridge_model::topology::{Attachment, Binding, RedundancyMode, Topology, Trun
 use bridge_model::types::InterfaceId;
 
 use super::vid;
-use crate::world::{name, topology, view};
+use crate::support::{name, topology, view};
 
 fn site(options: &str) -> Topology {
     topology(&format!(

@@ -6,7 +6,7 @@ use bridge_model::compile::{
 use bridge_model::topology::Topology;
 use bridge_model::types::Name;
 
-use crate::world::{name, topology, view};
+use crate::support::{name, topology, view};
 
 /// Three Sluice hosts and an external VTEP.
 pub(super) const SITE: &str = "

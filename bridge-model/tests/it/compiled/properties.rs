@@ -8,14 +8,17 @@ use bridge_model::compile::{
 };
 use bridge_model::topology::{RedundancyMode, Topology};
 use bridge_model::types::{BridgePortId, Fid, Name};
+use oracle::generate::overlay::{HOSTS, PEERS};
 use proptest::prelude::*;
 use proptest::sample::subsequence;
 
-use crate::generated::{HOSTS, INTERFACES, PEER_NAMES, site};
-use crate::world::{name, view};
+use crate::support::{name, site, view};
 
+/// A host with every interface that generated sites bind.
 fn host(host: &str) -> HostView {
-    HostView { host: name(host), ..view(&INTERFACES) }
+    let interfaces =
+        ["eth0", "eth1", "eth2", "eth3", "eth4", "eth5", "eth6", "vm0", "vm1", "vm2", "vm3", "vm4"];
+    HostView { host: name(host), ..view(&interfaces) }
 }
 
 fn all_hosts(site: &Topology) -> BTreeMap<Name, Compiled> {
@@ -63,8 +66,8 @@ fn check_bridge_ports(tables: &Tables, down: &BTreeSet<Name>) {
             if let BridgePortRoute::Tunnel { peer, vni } = bridge_port.route {
                 assert!(!is_flooded_to || seen.insert(peer), "a peer is in a flood list twice");
                 // A tunnel bridge port that is not in the flood list must be a segment behind a Sluice host. That host
-                // gets flooded frames through its own bridge port.
-                assert!(is_flooded_to || peers[peer.index()].is_host);
+                // gets flooded frames through its own bridge port. An external VTEP may get them from the flood group.
+                assert!(is_flooded_to || peers[peer.index()].is_host || fid.flood_group.is_some());
                 assert!(
                     !down.contains(&peers[peer.index()].name),
                     "a peer that is down is somewhere"
@@ -178,7 +181,7 @@ proptest! {
     #[test]
     fn tables_of_every_host_are_consistent(
         site in site(),
-        down in subsequence(&PEER_NAMES[..], 0..=3),
+        down in subsequence(&PEERS[..], 0..=3),
         links_down in subsequence(&[0, 1, 2, 3, 4, 5][..], 0..=2),
     ) {
         for id in HOSTS {
@@ -240,11 +243,11 @@ proptest! {
     #[test]
     fn bridge_port_ids_are_stable_across_compiles(
         site in site(),
-        down in subsequence(&PEER_NAMES[..], 0..=3),
+        down in subsequence(&PEERS[..], 0..=3),
         other in site(),
     ) {
         let mut numbering = Numbering::default();
-        let up = host("h");
+        let up = host(HOSTS[0]);
         let first = compile(&site, &up, &mut numbering).unwrap();
         let before = numbers(&first.tables, &numbering);
         let again = compile(&site, &up, &mut numbering).unwrap();

@@ -7,7 +7,7 @@ use bridge_model::types::{BridgePortId, IndividualMac, SegmentId};
 
 use super::df_roles::{class, gateways, leased, vlan, with_static_macs};
 use super::overlay::{compiled, down, flood, here};
-use crate::world::name;
+use crate::support::name;
 
 /// The site of [`gateways`], with a second trunk on host `h`.
 fn ring() -> Topology {

@@ -1,7 +1,5 @@
 //! Tests of underlay interfaces, compile notes, and IDs that survive overlay changes.
 
-use std::fmt::Write as _;
-
 use bridge_model::catalog::reason::{DropReason, PuntReason};
 use bridge_model::compile::{
     Class, Compiled, HostView, Numbering, ReservedAction, Scope, TaggedClasses, UnderlayTable,
@@ -13,7 +11,7 @@ use wire::reserved::ReservedClass;
 
 use super::df_roles::gateways;
 use super::overlay::{SITE, compiled, down, here, notes, paths, site, with};
-use crate::world::{World, check, frame, name, topology, view};
+use crate::support::{name, topology, view};
 
 /// An interface's handling of untagged frames, VID 40, VID 9, LLDP and BPDUs.
 fn interface(compiled: &Compiled, of: &str) -> (Class, Option<Class>, Class, [ReservedAction; 2]) {
@@ -125,40 +123,6 @@ fn c7_kernel_tap_accepts_only_untagged_frames() {
 }
 
 #[test]
-fn u0_priority_tag_counts_as_untagged_on_underlay_interface() {
-    for (link, trunk, expected) in [
-        ("vlan: 40, ", "up", "vm1[]"),
-        ("vlan: 40, ", "down", "vm1[]"),
-        ("", "up", "drop not_for_us"),
-        ("", "down", "drop not_for_us"),
-    ] {
-        let link = format!("{{interface: eth1, {link}addresses");
-        let mut text = with("{interface: up0, addresses", &link);
-        write!(
-            text,
-            "gatewayBridges: [{{name: gw}}]\n\
-             trunks: [{{name: t, gatewayBridge: gw, host: h, interface: eth1, admin: {trunk}}}]\n"
-        )
-        .unwrap();
-        if expected == "vm1[]" {
-            text = text.replace(
-                "accessPorts:\n",
-                "accessPorts:\n- {name: q, bridge: web, host: h, interface: eth1}\n",
-            );
-            text = text
-                .replace("bridges: [web]}", "bridges: []}")
-                .replace("name: pa, bridge: web", "name: pa, bridge: lone");
-        }
-        let mut world = World::with(topology(&text), here());
-        check(&mut world, &[("eth1", frame("A", "B").tag(0), expected)]);
-        let state = if trunk == "up" { "vlan_unknown" } else { "admin_down" };
-        check(&mut world, &[("eth1", frame("A", "B").tag(9), &format!("drop {state}"))]);
-        check(&mut world, &[("eth1", frame("A", "B").tag(4095), "drop vlan_reserved")]);
-        check(&mut world, &[("eth1", frame("A", "B").stag(9), "drop bad_tpid")]);
-    }
-}
-
-#[test]
 fn c8_compiler_reports_missing_links_routes_vnis_and_zones() {
     let of = |text: &str, view: &HostView| notes(&compiled(&topology(text), view)).join("\n");
     assert_eq!(of(SITE, &here()), "");
@@ -248,7 +212,7 @@ fn c9_reserved_destinations_inside_tunnels_are_dropped_as_on_access_ports() {
 
 #[test]
 fn a_host_without_overlay_has_an_empty_underlay_table_and_no_ports_for_it() {
-    let found = compiled(&topology(crate::admission::SITE), &view(&["eth1", "vm1", "vm2", "vm3"]));
+    let found = compiled(&topology(crate::support::SITE), &view(&["eth1", "vm1", "vm2", "vm3"]));
     assert_eq!(found.tables.underlay, UnderlayTable::default());
     assert_eq!(found.tables.ports.len(), 4);
 }

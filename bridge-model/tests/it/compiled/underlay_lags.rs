@@ -7,7 +7,7 @@ use bridge_model::types::{InterfaceId, MacAddr, UnderlayId, VlanId};
 use wire::reserved::ReservedClass;
 
 use super::overlay::{compiled, notes, paths};
-use crate::world::{name, topology, view};
+use crate::support::{name, topology, view};
 
 const SITE: &str = "
 hosts:

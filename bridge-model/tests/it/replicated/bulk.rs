@@ -6,7 +6,7 @@ use bridge_model::topology::{Bridge, Topology};
 use bridge_model::types::Vni;
 
 use super::{Cluster, Object, change, gateway, link, put};
-use crate::world::name;
+use crate::support::name;
 
 /// Builds the largest site of one gateway bridge, with one command per object.
 fn grow(with_reader: bool, with_requests: bool) -> Cluster {

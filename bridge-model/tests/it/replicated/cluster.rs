@@ -8,7 +8,7 @@ use bridge_model::replicated::{
 use proptest::prelude::*;
 
 use super::Cluster;
-use crate::world::name;
+use crate::support::name;
 
 fn member(id: u64, text: &str, role: MemberRole) -> Member {
     Member {

@@ -4,12 +4,12 @@
 use bridge_model::replicated::{Edit, Object, Presence, Refusal};
 use bridge_model::topology::{Seed, StaticKey, StaticMac, Topology, TopologyError};
 use bridge_model::types::{MacAddr, VlanId};
+use oracle::generate::VIDS;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 
-use crate::generated::site;
-use crate::world::name;
+use crate::support::{name, site};
 
 /// A generated edit, whose indices are resolved against the current site.
 #[derive(Clone, Debug)]
@@ -62,8 +62,8 @@ pub(super) fn pool() -> BoxedStrategy<Pool> {
 }
 
 fn static_mac() -> impl Strategy<Value = StaticMac> {
-    let vid = || select(vec![1, 2, 77, 4094_u16]).prop_map(|raw| VlanId::new(raw).unwrap());
-    let port = (select(vec!["t", "p", "f"]), 0..3_u8);
+    let vid = || select(&VIDS[..]).prop_map(|raw| VlanId::new(raw).unwrap());
+    let port = (select(vec!["t", "a", "f"]), 0..3_u8);
     let vids = (prop::option::weighted(0.6, vid()), prop::option::weighted(0.2, vid()));
     (0..3_u8, port, vids).prop_map(|(bridge, (kind, port), (vid, payload_vid))| {
         let mac = MacAddr::new([2, 0, 0, 0, 0, bridge]).try_into().unwrap();
@@ -126,7 +126,7 @@ fn renamed(object: Object, like: &Object) -> Object {
         (Object::VlanLink(mut new), Object::VlanLink(old)) => {
             // Generated links all set `join`, so clear it on some.
             new.key = old.key.clone();
-            new.join = old.key.vid.get() % 2 == 0;
+            new.join = old.key.vid.get() % 20 == 0;
             Object::VlanLink(new)
         }
         (Object::AccessPort(mut new), Object::AccessPort(old)) => {

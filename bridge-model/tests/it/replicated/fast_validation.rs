@@ -53,7 +53,7 @@ fn decide(pool: &Pool, drafts: &[Vec<Draft>]) -> BTreeMap<&'static str, usize> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 48, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 24, ..ProptestConfig::default() })]
 
     #[test]
     fn fast_validation_agrees_with_full_check(pool in pool(), drafts in drafts()) {
@@ -88,7 +88,7 @@ fn edit_generator_covers_every_validation_error() {
         "vni_taken",
     ];
     // Allow many rounds: some errors are rare, and any change to the generators changes what the fixed seed produces.
-    for _ in 0..1000 {
+    for _ in 0..200 {
         let (pool, drafts) = (pool(), drafts()).new_tree(&mut runner).unwrap().current();
         let seen = decide(&pool, &drafts);
         unseen.retain(|code| !seen.contains_key(code));

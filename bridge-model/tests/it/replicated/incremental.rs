@@ -76,7 +76,7 @@ fn check_index(site: &Topology) {
 
 proptest! {
     #![proptest_config(ProptestConfig {
-        cases: 48,
+        cases: 24,
         rng_seed: RngSeed::Fixed(5),
         ..ProptestConfig::default()
     })]

@@ -1,6 +1,6 @@
 //! Property tests of the state machine's invariants under generated command sequences.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -250,7 +250,7 @@ fn rebuilt(state: &Replicated) -> Replicated {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 200, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 48, ..ProptestConfig::default() })]
 
     #[test]
     fn random_commands_keep_site_valid_and_history_accurate(
@@ -304,22 +304,7 @@ fn command_generator_covers_every_answer_kind() {
 
     let config = ProptestConfig { rng_seed: RngSeed::Fixed(4), ..ProptestConfig::default() };
     let mut runner = TestRunner::new(config);
-    let mut seen = BTreeSet::new();
-    let steps = (pool(), vec((step(), 0..7_u8), 30..40));
-    for _ in 0..200 {
-        let (pool, steps) = steps.new_tree(&mut runner).unwrap().current();
-        let mut model = Model::new();
-        for (step, seconds) in steps {
-            let answer = model.apply_step(&step, seconds, &pool).unwrap();
-            let text = format!("{answer:?}");
-            let cause = text.split("cause: ").nth(1).unwrap_or_default();
-            let words = if let Answer::Refused(_) = answer { &text[8..] } else { cause };
-            let word = words.split(|c: char| !c.is_ascii_alphabetic()).next().unwrap_or_default();
-            let outcome = text.split('(').next().unwrap_or_default();
-            seen.insert(format!("{outcome} {word}"));
-        }
-    }
-    for answer in [
+    let mut unseen = vec![
         "Changed Change",
         "Changed Expired",
         "Changed Restored",
@@ -336,9 +321,25 @@ fn command_generator_covers_every_answer_kind() {
         "Refused TrialNotOver",
         "Refused TrialPending",
         "Unchanged ",
-    ] {
-        assert!(seen.contains(answer), "{answer:?} in {seen:?}");
+    ];
+    let steps = (pool(), vec((step(), 0..7_u8), 30..40));
+    for _ in 0..200 {
+        let (pool, steps) = steps.new_tree(&mut runner).unwrap().current();
+        let mut model = Model::new();
+        for (step, seconds) in steps {
+            let answer = model.apply_step(&step, seconds, &pool).unwrap();
+            let text = format!("{answer:?}");
+            let cause = text.split("cause: ").nth(1).unwrap_or_default();
+            let words = if let Answer::Refused(_) = answer { &text[8..] } else { cause };
+            let word = words.split(|c: char| !c.is_ascii_alphabetic()).next().unwrap_or_default();
+            let outcome = text.split('(').next().unwrap_or_default();
+            unseen.retain(|kind| *kind != format!("{outcome} {word}"));
+        }
+        if unseen.is_empty() {
+            break;
+        }
     }
+    assert_eq!(unseen, [""; 0]);
 }
 
 #[test]

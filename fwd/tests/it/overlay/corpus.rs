@@ -4,20 +4,19 @@
 //! `SLUICE_CORPUS` names the folder of captures. A few built-in frames are always replayed.
 
 use std::net::IpAddr;
-use std::path::{Path, PathBuf};
 
 use bridge_model::compile::Encapsulation;
 use bridge_model::site;
 use bridge_model::types::{InterfaceId, MacAddr, Vni};
 use fwd::mac::Isa;
+use oracle::generate;
 use wire::checksum::internet;
 use wire::ethernet;
 use wire::ip::{self, Datagram};
 use wire::tunnel::{Mark, gre_header, vxlan_header};
 
 use super::Pair;
-use crate::differential::expected;
-use crate::generate;
+use crate::captures;
 
 /// A site that covers most features: an untagged underlay beside a trunk on eth0, a tagged underlay with a kernel
 /// interface on eth1, a bridge with ARP/ND suppression, and a transparent bridge.
@@ -58,17 +57,6 @@ const SEEDS: [&[u8]; 5] = [
     &[0x52, 0x54, 0],
     &[0x33, 0x33, 0, 0, 0, 1, 0x52, 0x54, 0, 0, 0, 1, 0x86, 0xdd, 0x60, 0, 0, 0, 0, 0x10, 58, 255],
 ];
-
-fn files(folder: &Path, found: &mut Vec<PathBuf>) {
-    for entry in std::fs::read_dir(folder).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            files(&path, found);
-        } else {
-            found.push(path);
-        }
-    }
-}
 
 fn new_pair() -> Pair {
     let topology = site::parse("site.yaml", SITE).unwrap();
@@ -158,15 +146,8 @@ fn replay(pair: &mut Pair, frame: &[u8]) -> u64 {
     let mut decapsulated = 0;
     for (interface, bytes) in arrivals(pair, frame) {
         pair.now += std::time::Duration::from_millis(2);
-        let outcome = pair.oracle.frame(pair.now, interface, &bytes);
-        let mut seen = pair.bench.frame(pair.now, interface, &bytes);
-        seen.sent.sort();
-        assert_eq!(seen, expected(&outcome), "{bytes:02x?} on interface {interface}");
-        let ends = seen.dropped.len() + seen.consumed.len() + seen.sent.len();
-        assert!(ends >= 1, "{bytes:02x?}");
-        decapsulated += u64::from(bytes.len() > frame.len() + 30 && !seen.sent.is_empty());
-        while pair.bench.punts.pop().is_ok() {}
-        while pair.bench.protocols.pop().is_ok() {}
+        let outcome = pair.send(interface, &bytes, "a captured frame");
+        decapsulated += u64::from(bytes.len() > frame.len() + 30 && !outcome.copies().is_empty());
     }
     decapsulated
 }
@@ -181,22 +162,12 @@ fn built_in_frames_match_the_oracle_plain_and_encapsulated() {
 #[test]
 #[ignore = "needs captures: SLUICE_CORPUS=FOLDER ./scripts/test --rust"]
 fn captured_frames_match_the_oracle_plain_and_encapsulated() {
-    let folder = std::env::var_os("SLUICE_CORPUS").expect("SLUICE_CORPUS names a folder");
-    let mut paths = Vec::new();
-    files(Path::new(&folder), &mut paths);
     let (mut total, mut decapsulated) = (0, 0);
-    let mut pair = new_pair();
-    for path in paths {
-        let frames = oracle::captured_frames(&std::fs::read(&path).unwrap());
+    for (_, frames) in captures::all() {
+        // Start afresh, so that MACs learned from one capture do not affect the next.
+        let mut pair = new_pair();
         total += frames.len();
-        for frame in &frames {
-            decapsulated += replay(&mut pair, frame);
-        }
-        if !frames.is_empty() {
-            // Start afresh, so that MACs learned from one capture do not affect the next.
-            pair = new_pair();
-        }
+        decapsulated += frames.iter().map(|frame| replay(&mut pair, frame)).sum::<u64>();
     }
     println!("{total} frames, {decapsulated} forwarded out of a tunnel");
-    assert!(total > 0, "{} holds no capture", Path::new(&folder).display());
 }

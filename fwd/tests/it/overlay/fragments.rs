@@ -9,6 +9,7 @@ use fwd::BURST;
 use fwd::capture::Selection;
 use fwd::mac::Isa;
 use fwd::trace::trace_frame;
+use oracle::generate::{Random, name};
 use wire::fragment::{self, Fragment, Part};
 use wire::{checksum, ethernet, ip};
 
@@ -16,9 +17,7 @@ use super::Pair;
 use super::traces::predicted;
 use crate::bench::Observed;
 use crate::differential::{check_burst, expected};
-use crate::generate::name;
 use crate::leases::run_iteration;
-use crate::random::Random;
 
 const UP: InterfaceId = InterfaceId(0);
 const VM: InterfaceId = InterfaceId(1);

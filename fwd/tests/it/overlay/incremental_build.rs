@@ -8,13 +8,12 @@ use bridge_model::topology::Topology;
 use bridge_model::types::{InterfaceId, SharedMap};
 use fwd::mac::Isa;
 use fwd::{Image, ImageParts};
+use oracle::generate::{self, Random, name};
 
 use super::Pair;
 use crate::bench::{Bench, HZ};
 use crate::differential::cases;
-use crate::generate::{self, name};
 use crate::leases::frame;
-use crate::random::Random;
 
 /// Asserts that the bench's image equals a full build of `tables`.
 pub(super) fn check(bench: &mut Bench, tables: &Tables, at: &str) {

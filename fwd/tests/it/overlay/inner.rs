@@ -3,13 +3,11 @@
 use std::net::IpAddr;
 
 use bridge_model::types::{MacAddr, Tpid, VlanTag};
+use oracle::generate::{self, Random, end_host};
 use wire::checksum::Sum;
 use wire::ethernet;
 use wire::ip;
 use wire::neighbor::{Arp, Discovery, multicast_mac, solicited_node};
-
-use crate::generate::{self, end_host};
-use crate::random::Random;
 
 /// End host addresses: four IPv4 and four IPv6.
 pub(super) const ADDRESSES: [&str; 8] =

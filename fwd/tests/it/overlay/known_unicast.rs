@@ -6,14 +6,13 @@ use bridge_model::lacp::Distribution;
 use bridge_model::types::{InterfaceId, MacAddr, Tpid, VlanTag, Vni};
 use fwd::BURST;
 use fwd::mac::Isa;
+use oracle::generate::{Random, name};
 use wire::ip::{Datagram, HOP_LIMIT, Header, PROTOCOL_UDP};
 use wire::tunnel::{Mark, vxlan_header};
 use wire::{checksum, ethernet};
 
 use super::Pair;
 use crate::differential::check_burst;
-use crate::generate::name;
-use crate::random::Random;
 
 const OURS: MacAddr = MacAddr::from_u64(0x0200_0000_ff00);
 const ROUTER: MacAddr = MacAddr::from_u64(0x0800_0000_0001);

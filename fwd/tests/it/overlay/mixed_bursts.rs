@@ -9,12 +9,10 @@ use bridge_model::types::{InterfaceId, MacAddr, Tpid, VlanTag};
 use fwd::BURST;
 use fwd::mac::Isa;
 use oracle::Outcome;
+use oracle::generate::{self, Random};
 
-use super::underlay_lags::use_members;
 use super::{Pair, inner};
 use crate::differential::check_burst;
-use crate::generate;
-use crate::random::Random;
 
 /// Two uplinks, of which only `eth1` is tagged and offloads checksums.
 const SITE: &str = r#"
@@ -70,7 +68,7 @@ fn gateway(has_lag: bool, isa: Isa) -> Pair {
     view.lags_up.extend(topology.lags.keys().cloned());
     let pair = Pair::of(topology, view, isa);
     if has_lag {
-        use_members(&pair, &MEMBERS);
+        pair.use_members("bond", &MEMBERS);
     }
     pair
 }

@@ -5,6 +5,8 @@ use std::net::IpAddr;
 
 use bridge_model::compile::{Encapsulation, UnderlayLinkTable, UnderlayTable};
 use bridge_model::types::{InterfaceId, MacAddr, Tpid, VlanId, VlanTag, Vni};
+use oracle::generate::overlay::{FIRST_VNI, GROUPS, OWN, REMOTES, ROUTERS};
+use oracle::generate::{self, Random};
 use wire::checksum::internet;
 use wire::ethernet;
 use wire::host_message::{self, Carrier};
@@ -13,9 +15,6 @@ use wire::membership::group_mac;
 use wire::neighbor::Arp;
 
 use super::inner;
-use super::site::{FIRST_VNI, GROUPS, OWN, REMOTES, ROUTERS};
-use crate::generate;
-use crate::random::Random;
 
 /// The payload of the outer IP packet.
 enum Payload {

@@ -10,12 +10,12 @@ use bridge_model::site;
 use bridge_model::types::{InterfaceId, MacAddr};
 use fwd::mac::Isa;
 use fwd::trace::trace_frame;
+use oracle::generate::{self, name, vid};
 use wire::tunnel::Mark;
 
 use super::traces::predicted;
 use super::{Pair, incremental_build};
 use crate::differential::expected;
-use crate::generate::{self, name, vid};
 use crate::leases::frame;
 use crate::transit::{A2, ANN, BROADCAST, T0, UP};
 use crate::underlay::marked;

@@ -8,10 +8,9 @@ use bridge_model::types::InterfaceId;
 use fwd::BURST;
 use fwd::counters::Owner;
 use fwd::mac::Isa;
+use oracle::generate::{Random, name, vid};
 
 use super::known_unicast::{LOCATIONS, Location, MACS, VIDS, World};
-use crate::generate::{name, vid};
-use crate::random::Random;
 
 const LIMITS: &str = "broadcast: {framesPerSecond: 1000, burst: 3}, \
     multicast: {framesPerSecond: 1000, burst: 5}, unknownUnicast: {framesPerSecond: 1000, burst: 4}";

@@ -8,6 +8,7 @@ use bridge_model::types::{InterfaceId, MacAddr, SegmentId};
 use fwd::ProtocolEvent;
 use fwd::mac::Isa;
 use fwd::trace::trace_frame;
+use oracle::generate::{self, Random, end_host};
 use wire::neighbor::Arp;
 use wire::tunnel::Mark;
 
@@ -15,8 +16,6 @@ use super::Pair;
 use super::inner::{self, ADDRESSES};
 use super::traces::predicted;
 use crate::differential::expected;
-use crate::generate::{self, end_host};
-use crate::random::Random;
 
 const SITE: &str = "
 hosts: [{name: gw}]

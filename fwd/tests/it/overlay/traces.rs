@@ -13,13 +13,12 @@ use bridge_model::types::{InterfaceId, MacAddr, Tpid, VlanTag};
 use fwd::counters::PortSlot;
 use fwd::mac::Isa;
 use fwd::trace::{Copy, Learning, Route, Step, Trace, Verdict, trace_frame};
+use oracle::generate::{self, INTERFACES, Random, end_host, name};
 use wire::ethernet::{self, Header};
 
 use super::{ADDRESSES, Pair, REMOTES, fragments, inner, outer};
 use crate::bench::{Bench, Observed};
 use crate::differential::cases;
-use crate::generate::{self, INTERFACES, end_host, name};
-use crate::random::Random;
 use crate::transit;
 
 /// A site with the features that generated sites rarely or never have.

@@ -5,34 +5,20 @@ use std::time::Duration;
 
 use bridge_model::catalog::reason::DropReason;
 use bridge_model::compile::{HostView, InterfaceView};
-use bridge_model::lacp::Distribution;
 use bridge_model::topology::{Attachment, Binding, LacpOptions, Lag, LinkAttachment, Topology};
 use bridge_model::types::{InterfaceId, MacAddr};
 use fwd::BURST;
 use fwd::mac::Isa;
 use fwd::trace::{Verdict, trace_frame};
+use oracle::generate::{self, INTERFACES, Random, end_host, interface, name};
 use wire::ethernet;
 
-use super::{Pair, REMOTES, ROUTERS, site};
+use super::{Pair, REMOTES, ROUTERS};
 use crate::bench::Observed;
 use crate::differential::{cases, expected};
-use crate::generate::{self, INTERFACES, end_host, interface, name};
-use crate::random::Random;
 
 const NOW: Duration = Duration::from_secs(1);
 const ROUTER: MacAddr = MacAddr::from_u64(0x0800_0000_0001);
-
-/// Makes `open` the members of the LAG `bond` that collect and distribute. They join one after the other, as with LACP.
-pub(super) fn use_members(pair: &Pair, open: &[InterfaceId]) {
-    let (lags, mut distribution) = (pair.bench.learner.live().lags(), Distribution::default());
-    for count in 0..=open.len() {
-        distribution.set(&open[..count]);
-    }
-    lags.lag(&name("bond")).distribute(&distribution);
-    for id in (0..=INTERFACES).map(InterfaceId) {
-        lags.member(&name("bond"), id).set_collecting(open.contains(&id));
-    }
-}
 
 /// Moves the links and the trunk on the first underlay interface to a LAG of that interface and a new one. Returns the
 /// members, or `None` if the result is not a valid site.
@@ -61,11 +47,11 @@ fn pipeline_matches_the_oracle_on_either_member() {
     let mut sent_by_second = 0;
     for seed in 0..cases() * 6 {
         let mut random = Random::new(seed ^ 0x01a6);
-        let mut topology = site::topology(&mut random, seed);
+        let mut topology = generate::overlay::topology(&mut random, seed);
         let mut view = generate::random_view(&mut random);
         let Some([first, second]) = bundle(&mut topology, &mut view) else { continue };
         let mut pair = Pair::of(topology, view, Isa::detect());
-        use_members(&pair, &[first, second]);
+        pair.use_members("bond", &[first, second]);
         for next_hop in REMOTES.iter().chain(&ROUTERS) {
             pair.resolve(next_hop, Some(ROUTER));
         }
@@ -124,7 +110,7 @@ fn routed(zone: &str) -> Pair {
     for (next_hop, number) in routers.into_iter().zip(0..) {
         pair.resolve(next_hop, Some(MacAddr::from_u64(ROUTER.to_u64() + number)));
     }
-    use_members(&pair, &MEMBERS);
+    pair.use_members("bond", &MEMBERS);
     pair
 }
 
@@ -149,17 +135,17 @@ fn flows_of_every_path_spread_over_the_distributing_members() {
         let mut pair = routed(zone);
         // The first burst teaches the sender's MAC, so that the later ones take the bulk path.
         for to in [MacAddr::BROADCAST, end_host(2).get()] {
-            use_members(&pair, &MEMBERS);
+            pair.use_members("bond", &MEMBERS);
             let seen = burst(&mut pair, ACCESS, to);
             let routes: BTreeSet<_> =
                 seen.sent.iter().map(|(by, frame)| (by, &frame[..6])).collect();
             assert_eq!((seen.sent.len(), routes.len()), (BURST, 4), "{zone} to {to}");
 
-            use_members(&pair, &MEMBERS[1..]);
+            pair.use_members("bond", &MEMBERS[1..]);
             let seen = burst(&mut pair, ACCESS, to);
             assert_eq!((seen.sent.len(), members(&seen)), (BURST, vec![MEMBERS[1]]), "{zone}");
 
-            use_members(&pair, &[]);
+            pair.use_members("bond", &[]);
             assert_eq!(burst(&mut pair, ACCESS, to).dropped, [DropReason::TxLinkDown; BURST]);
         }
     }
