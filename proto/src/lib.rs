@@ -45,10 +45,3 @@ pub use sluice::v1;
 
 /// The encoded `google.protobuf.FileDescriptorSet` of the package.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
-
-#[cfg(test)]
-mod contract;
-#[cfg(test)]
-mod testing;
-#[cfg(test)]
-mod tests;

@@ -369,6 +369,3 @@ fn seed(path: &str, entry: &v1::StaticMac) -> Result<Seed, BadField> {
     let addresses = entry.addresses.iter().enumerate().map(address).collect::<Result<_, _>>()?;
     Ok(Seed { addresses, router: entry.router })
 }
-
-#[cfg(test)]
-mod tests;

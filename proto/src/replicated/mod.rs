@@ -145,8 +145,3 @@ fn optional_text(text: &str) -> Option<String> {
 const fn ms(time: WallTime) -> u64 {
     time.0
 }
-
-#[cfg(test)]
-mod stamp_tests;
-#[cfg(test)]
-mod tests;

@@ -181,6 +181,3 @@ fn fields(message: &[u8]) -> Option<Vec<Encoded<'_>>> {
     }
     Some(fields)
 }
-
-#[cfg(test)]
-mod tests;

@@ -373,6 +373,3 @@ pub fn tunnel(path: &str, id: Name, tunnel: &v1::Tunnel) -> Read<Tunnel> {
         ingress_replication: tunnel.ingress_replication,
     })
 }
-
-#[cfg(test)]
-mod tests;

@@ -3,7 +3,6 @@
 //! A member replays its log at every start, and during an upgrade two releases apply the same
 //! entries. The hashes here come from running this test against 0.1.0's crates. **Never update
 //! them**: a difference means that members would diverge. See docs/adr/0036-log-versions.md.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "tests")]
 #![allow(clippy::needless_update, reason = "compiles against every release, and messages grow")]
 
 mod rules;

@@ -5,7 +5,7 @@ use proto::v1::gateway_config_client::GatewayConfigClient;
 use proto::v1::gateway_config_server::GatewayConfigServer;
 use proto::{cluster, limits, messages, v1};
 
-use crate::{Server, block_on};
+use super::{Server, block_on};
 
 #[expect(unused_imports, reason = "these items only have to exist")]
 mod items {

@@ -1,8 +1,7 @@
 //! Tests of the properties of the generated code that clients rely on.
 
 use prost::Message as _;
-
-use crate::v1;
+use proto::v1;
 
 #[test]
 fn in_json_64_bit_numbers_are_strings_and_names_are_camel_case() {
@@ -71,7 +70,7 @@ struct Service {
 
 #[test]
 fn descriptor_set_includes_imported_files_and_every_service() {
-    let set = FileSet::decode(crate::DESCRIPTORS).unwrap();
+    let set = FileSet::decode(proto::DESCRIPTORS).unwrap();
 
     let files: Vec<_> = set.file.iter().map(|file| file.name.as_str()).collect();
     assert!(files.contains(&"google/protobuf/timestamp.proto"), "{files:?}");

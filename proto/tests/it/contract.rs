@@ -25,7 +25,7 @@ const GOLDEN: &str = include_str!("contract.txt");
 
 /// Returns Sluice's own files in the descriptor set.
 fn files() -> Vec<FileDescriptorProto> {
-    let set = FileDescriptorSet::decode(crate::DESCRIPTORS).unwrap();
+    let set = FileDescriptorSet::decode(proto::DESCRIPTORS).unwrap();
     let ours = |file: &FileDescriptorProto| file.package().starts_with("sluice.");
     let files: Vec<_> = set.file.into_iter().filter(ours).collect();
     assert!(files.len() >= 9, "{}", files.len());
@@ -113,7 +113,7 @@ fn protobuf_schema_keeps_every_element_of_the_golden_list() {
         for line in &now {
             writeln!(text, "{line}").unwrap();
         }
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/contract.txt");
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/contract.txt");
         std::fs::write(path, text).unwrap();
         return;
     }

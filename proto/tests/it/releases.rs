@@ -2,7 +2,7 @@
 //!
 //! `contract.txt` guards the wire. These modules guard what only Rust sees: `Copy`, the variants of an enum, the
 //! methods of a server trait, and the hand-written items. Each lists what its release added. Remove an entry only if
-//! there is no other way, and name it in docs/operate/upgrade.md.
+//! there is no other way, and name it in CHANGELOG.md.
 
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
@@ -18,7 +18,7 @@ macro_rules! server {
         $(fn $method:ident($request:ty) -> $response:ty;)*
     ) => {
         #[tonic::async_trait]
-        impl $service for crate::Server {
+        impl $service for crate::releases::Server {
             $(type $stream = tonic::codegen::BoxStream<$item>;)*
             $(async fn $method(
                 &self,

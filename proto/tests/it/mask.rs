@@ -1,9 +1,12 @@
+//! Updates with a field mask.
+
 use proptest::prelude::*;
 use prost::Message as _;
+use proto::resource::{kind_of, merge};
+use proto::v1::resource::Spec;
+use proto::{messages, v1};
 
-use super::*;
-use crate::testing;
-use crate::v1::resource::Spec;
+use crate::generate;
 
 fn trunk() -> v1::Trunk {
     let rate =
@@ -129,7 +132,7 @@ proptest! {
     /// Masking all fields replaces the whole spec, and masking one leaves the others unchanged.
     #[test]
     fn mask_updates_exactly_the_named_fields_of_any_object(
-        (a, b) in (testing::object(), testing::object()), pick in any::<prop::sample::Index>(),
+        (a, b) in (generate::object(), generate::object()), pick in any::<prop::sample::Index>(),
     ) {
         let (a, b) = (v1::Resource::from(&a), v1::Resource::from(&b));
         prop_assume!(kind_of(a.spec.as_ref().unwrap()) == kind_of(b.spec.as_ref().unwrap()));

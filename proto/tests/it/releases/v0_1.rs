@@ -5,7 +5,7 @@ use proto::v1::gateway_state_client::GatewayStateClient;
 use proto::v1::gateway_state_server::GatewayStateServer;
 use proto::{cluster, field, messages, replicated, resource, v1};
 
-use crate::{Server, block_on};
+use super::{Server, block_on};
 
 #[expect(unused_imports, reason = "these items only have to exist")]
 mod items {

@@ -1,28 +1,33 @@
+//! The encoding of commands, answers and states.
+
 use std::sync::Arc;
 
 use bridge_model::replicated::{
     Action, Answer, Author, Cause, Changed, Etag, NodeId, PendingConfirm, Refusal, WallTime,
 };
+use bridge_model::replicated::{Command, Replicated};
 use bridge_model::site as site_file;
 use bridge_model::topology::{Kind, ObjectRef};
 use bridge_model::types::Revision;
 use proptest::prelude::*;
+use prost::Message as _;
+use proto::cluster;
+use proto::failure::{BadField, Failure};
+use proto::replicated::*;
+use proto::v1::{self, ErrorReason};
 
-use super::*;
-use crate::failure::Failure;
-use crate::testing;
-use crate::v1::{self, ErrorReason};
+use crate::generate;
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
     #[test]
-    fn command_round_trips_through_the_log_encoding(command in testing::command()) {
+    fn command_round_trips_through_the_log_encoding(command in generate::command()) {
         prop_assert_eq!(decode_command(&encode_command(&command)), Ok(command));
     }
 
     #[test]
-    fn state_round_trips_with_a_deterministic_encoding(state in testing::state()) {
+    fn state_round_trips_with_a_deterministic_encoding(state in generate::state()) {
         let bytes = encode_state(&state);
         let again = decode_state(&bytes).unwrap();
         prop_assert_eq!(&again, &state);
@@ -30,7 +35,7 @@ proptest! {
     }
 
     #[test]
-    fn answer_round_trips_through_protobuf(index in any::<u64>(), given in testing::answer()) {
+    fn answer_round_trips_through_protobuf(index in any::<u64>(), given in generate::answer()) {
         let bytes = cluster::Answer::new(index, &given).encode_to_vec();
         let message = cluster::Answer::decode(bytes.as_slice()).unwrap();
         prop_assert_eq!(answer("answer", &message), Ok(Ok((index, given))));
@@ -38,7 +43,7 @@ proptest! {
 
     #[test]
     fn failure_round_trips_through_protobuf(
-        message in testing::text(), facts in testing::facts(), field in testing::text(),
+        message in generate::text(), facts in generate::facts(), field in generate::text(),
     ) {
         let bad = BadField { field, description: message.clone() };
         let mut given = Failure::new(ErrorReason::LastVoter, message).with_fields([bad]);
@@ -57,13 +62,13 @@ proptest! {
         let _ = cluster::Record::decode(bytes.as_slice()).map(|m| record("record", &m));
         let _ = cluster::Failure::decode(bytes.as_slice()).map(|m| failure(&m));
         let _ = v1::Resource::decode(bytes.as_slice())
-            .map(|m| crate::resource::read("resource", &m));
+            .map(|m| proto::resource::read("resource", &m));
     }
 
     /// Corrupts a single byte, the case that decoders are most likely to get wrong.
     #[test]
     fn decoding_a_corrupted_command_or_state_never_panics(
-        command in testing::command(), state in testing::state(),
+        command in generate::command(), state in generate::state(),
         at in any::<prop::sample::Index>(), byte in any::<u8>(),
     ) {
         let mut bytes = encode_command(&command);
@@ -93,7 +98,7 @@ fn empty_state() -> cluster::State {
 
 /// Returns the path of the invalid field in a decoding error.
 #[track_caller]
-fn at_fault<T: std::fmt::Debug>(result: Read<T>) -> String {
+fn at_fault<T: std::fmt::Debug>(result: Result<T, DecodeError>) -> String {
     match result.unwrap_err() {
         DecodeError::Field(bad) => bad.field,
         other => panic!("{other:?}"),

@@ -1,9 +1,10 @@
-use bridge_model::site;
-use bridge_model::topology::Topology;
-use bridge_model::types::Name;
+//! Hosts, bridges, tunnel zones and tunnels as resources.
 
-use super::*;
-use crate::v1;
+use bridge_model::site;
+use bridge_model::topology::{BfdTimers, Bridge, Host, Topology, TunnelKind, TunnelZone};
+use bridge_model::types::Name;
+use proto::resource::{bridge, host, tunnel, tunnel_zone};
+use proto::v1;
 
 /// A site that has every property once at its default and once at another value.
 const SITE: &str = r#"

@@ -1,11 +1,17 @@
-use bridge_model::compile::StormRate;
-use bridge_model::site;
-use bridge_model::topology::{Binding, TrunkPort};
-use bridge_model::types::Tpid;
-use proptest::prelude::*;
+//! The site's objects as resources.
 
-use super::*;
-use crate::testing;
+use bridge_model::compile::StormRate;
+use bridge_model::replicated::Etag;
+use bridge_model::site;
+use bridge_model::topology::{Binding, Kind, Topology, TrunkPort, VlanSet};
+use bridge_model::types::{Name, Revision, Tpid, VlanId};
+use proptest::prelude::*;
+use proto::cluster::change::{Edit, Remove, edit};
+use proto::resource::*;
+use proto::v1::resource::Spec;
+use proto::{cluster, v1};
+
+use crate::generate;
 
 /// A site with every key of the site file at a non-default value, except the overlay keys, which the overlay tests
 /// cover.
@@ -64,7 +70,7 @@ fn assert_round_trip(site: &Topology) {
     for object in site.all_objects() {
         let wire = v1::Resource::from(&object);
         assert_eq!(read("resource", &wire).as_ref(), Ok(&object), "{wire:?}");
-        assert_eq!(super::object("name", &wire.name), Ok(object.reference()));
+        assert_eq!(proto::resource::object("name", &wire.name), Ok(object.reference()));
     }
 }
 
@@ -83,9 +89,9 @@ fn site_file_keys_match_the_protobuf_fields() {
 
     for section in site::reference() {
         let singular = section.name.trim_end_matches('s');
-        let resource = crate::messages::fields("sluice.v1.Resource");
+        let resource = proto::messages::fields("sluice.v1.Resource");
         let spec = resource.iter().find(|field| field.json == singular).unwrap();
-        let fields = crate::messages::fields(spec.message.as_deref().unwrap());
+        let fields = proto::messages::fields(spec.message.as_deref().unwrap());
         let fields: BTreeSet<&str> = fields.iter().map(|field| field.json.as_str()).collect();
 
         // `name` is a field of the resource, not of its spec.
@@ -217,7 +223,7 @@ fn example_sites_in_the_docs_round_trip_through_protobuf() {
 
 proptest! {
     #[test]
-    fn any_object_round_trips_through_protobuf_and_json(object in testing::object()) {
+    fn any_object_round_trips_through_protobuf_and_json(object in generate::object()) {
         let wire = v1::Resource::from(&object);
         prop_assert_eq!(read("resource", &wire), Ok(object), "{:?}", wire);
         let json = serde_json::to_string(&wire).unwrap();
@@ -414,5 +420,9 @@ fn etag_round_trips_through_text() {
 fn mac_in_a_resource_name_is_normalised_except_in_the_log() {
     let typed = "staticMacs/web/5254.00AA.bbcc/7";
     assert_eq!(object("name", typed).unwrap().id, "web/52:54:00:aa:bb:cc/7");
-    assert_eq!(stored_object("name", typed).unwrap().to_string(), typed);
+
+    let remove = edit::Edit::Remove(Remove { object: typed.into(), allow_missing: false });
+    let logged = cluster::Change { edits: vec![Edit { edit: Some(remove) }], ..Default::default() };
+    let replayed = proto::replicated::change("change", 1, &logged).unwrap();
+    assert_eq!(cluster::Change::from(&replayed).edits, logged.edits);
 }

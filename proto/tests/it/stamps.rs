@@ -8,8 +8,9 @@ use prost::Message as _;
 use prost::encoding::{DecodeContext, decode_key, decode_varint, skip_field};
 use prost_types::field_descriptor_proto::Type;
 use prost_types::{DescriptorProto, FileDescriptorSet};
+use proto::cluster;
 
-use crate::{cluster, testing};
+use crate::generate;
 
 /// The frozen list of the messages in a release 0.1.0 command, each with its field numbers.
 const V1_FIELDS: &str = include_str!("v1_fields.txt");
@@ -20,7 +21,7 @@ const DROPPABLE: [&str; 1] = ["cluster.v1.Admit.supported_log_version"];
 /// Every message by its name, without the leading `sluice.`.
 static MESSAGES: LazyLock<BTreeMap<String, DescriptorProto>> = LazyLock::new(|| {
     let mut pending = Vec::new();
-    for file in FileDescriptorSet::decode(crate::DESCRIPTORS).unwrap().file {
+    for file in FileDescriptorSet::decode(proto::DESCRIPTORS).unwrap().file {
         let Some(scope) = file.package().strip_prefix("sluice.") else { continue };
         pending.extend(file.message_type.iter().map(|it| (scope.to_owned(), it.clone())));
     }
@@ -62,7 +63,7 @@ proptest! {
     })]
 
     #[test]
-    fn command_needs_a_newer_log_version_exactly_if_release_0_1_0_lacks_its_content(command in testing::command()) {
+    fn command_needs_a_newer_log_version_exactly_if_release_0_1_0_lacks_its_content(command in generate::command()) {
         let message = cluster::Command::from(&command);
         let mut newer = BTreeSet::new();
         find_newer_fields("cluster.v1.Command", &message.encode_to_vec(), &mut newer);
