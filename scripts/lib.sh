@@ -157,24 +157,52 @@ build_old_release() {
     echo "$commit" >"$stamp"
 }
 
-# Runs cargo for the tests, with debug assertions. It shares the demo's dependencies; its programs go to target/tests.
+# Runs cargo for the tests. It shares most crates with the demo's build; its programs go to target/tests.
 cargo_for_tests() { CARGO_BUILD_BUILD_DIR=$SLUICE_TARGET CARGO_TARGET_DIR=$SLUICE_TARGET/tests cargo "$@"; }
 TEST_SETTINGS=(--config "$SLUICE_ROOT/.cargo/tests.toml" --workspace --locked)
+TEST_PROGRAMS=$SLUICE_TARGET/tests/programs.json
 
-# Passes on what a build has to say, and of the hundreds of crates that it compiles only their number now and then.
+# The one build of the Rust tests and the lab. It leaves nextest a list of the test programs.
+build_tests() {
+    cargo_for_tests build --profile demo "${TEST_SETTINGS[@]}" --tests --bins 2>&1 | progress >&2
+    cargo_for_tests nextest list --cargo-profile demo "${TEST_SETTINGS[@]}" --cargo-quiet \
+        --list-type binaries-only --message-format json >"$TEST_PROGRAMS"
+}
+
+run_tests() { cargo_for_tests nextest run --binaries-metadata "$TEST_PROGRAMS" "$@"; }
+
+# Points the lab at the programs of `build_tests`, unless the caller has named others.
+use_test_binaries() {
+    local variable
+    for variable in SLUICED SLUICE SLUICE_WITNESS; do
+        export "$variable=${!variable/#"$SLUICE_TARGET/demo/"/"$SLUICE_TARGET/tests/demo/"}"
+    done
+}
+
+# Passes on what a build has to say. In place of the hundreds of crates that it compiles, it prints a line twice a minute.
 progress() {
-    local line crates=0
-    while IFS= read -r line; do
-        case $line in
-        *" Compiling "*)
-            crates=$((crates + 1))
-            if ((crates % 40 == 0)); then
-                printf '  %d crates\n' "$crates"
-            fi
-            ;;
-        *" Finished "* | *" Blocking "* | *" Download"* | *" Updating "* | *" Locking "*) ;;
-        *) printf '%s\n' "$line" ;;
-        esac
+    local line='' piece crates=0 crate='' began=$SECONDS shown=$SECONDS
+    while true; do
+        if IFS= read -r -t 5 piece; then
+            line+=$piece
+            case $line in
+            *" Compiling "*)
+                crates=$((crates + 1))
+                read -r _ crate _ <<<"$line"
+                ;;
+            *" Finished "* | *" Blocking "* | *" Download"* | *" Updating "* | *" Locking "*) ;;
+            *) printf '%s\n' "$line" ;;
+            esac
+            line=
+        elif (($? > 128)); then
+            line+=$piece
+        else
+            return 0
+        fi
+        if ((crates > 0 && SECONDS - shown >= 30)); then
+            shown=$SECONDS
+            printf '  %d:%02d  %d crates, the last is %s\n' $(((shown - began) / 60)) $(((shown - began) % 60)) "$crates" "$crate"
+        fi
     done
 }
 
