@@ -10,7 +10,6 @@
 use bridge_model::compile::{StormLimits, StormRate};
 
 use crate::counters::PortSlot;
-use crate::pipeline::Parsed;
 
 /// The kind of flooded traffic that a bucket limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,20 +18,6 @@ pub(crate) enum StormKind {
     Broadcast = 0,
     Multicast = 1,
     UnknownUnicast = 2,
-}
-
-impl StormKind {
-    /// Returns the kind of a flooded frame.
-    #[inline]
-    pub(crate) const fn of(parsed: &Parsed) -> Self {
-        if parsed.is_broadcast() {
-            Self::Broadcast
-        } else if parsed.is_group() {
-            Self::Multicast
-        } else {
-            Self::UnknownUnicast
-        }
-    }
 }
 
 const KINDS: usize = 3;

@@ -186,7 +186,7 @@ impl<'i> Tracer<'i> {
             self.steps.push(Step::LeaseExpired);
             return Err(DropReason::TrunkStandby);
         }
-        self.steps.extend(image.ingress_bucket(parsed).map(|bucket| Step::RateLimit(bucket.rate)));
+        self.steps.extend(parsed.ingress_bucket(image).map(|bucket| Step::RateLimit(bucket.rate)));
         self.source(parsed)?;
         let exit = EgressTrace { fid, mark: class.mark, ..self.exit(frame, parsed.rx_meta) };
         match self.destination(parsed) {

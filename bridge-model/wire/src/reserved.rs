@@ -37,6 +37,18 @@ const VENDOR: [(MacAddr, u32); 7] = [
     (MacAddr::new([0x00, 0xe0, 0x2b, 0x00, 0x00, 0x06]), 0), // Extreme EAPS ring protection
 ];
 
+/// The first three bytes of every reserved destination.
+const PREFIXES: [u64; 4] = [0x01_80c2, 0x01_000c, 0x00_e02b, 0x03_534c];
+
+/// Whether the MAC in the low 48 bits of `destination` begins like a reserved address. If not, [`classify`] would
+/// return `None`.
+#[inline(always)]
+#[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
+#[expect(clippy::needless_bitwise_bool, reason = "a branch would end the vector code")]
+pub fn has_reserved_prefix(destination: u64) -> bool {
+    PREFIXES.iter().fold(false, |any, prefix| any | (destination >> 24 == *prefix))
+}
+
 const fn link_local(last: u8) -> MacAddr {
     MacAddr::new([0x01, 0x80, 0xc2, 0x00, 0x00, last])
 }

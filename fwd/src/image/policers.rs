@@ -2,8 +2,7 @@
 
 use std::ptr;
 
-use super::{BridgePortImage, Image};
-use crate::pipeline::Parsed;
+use super::{BridgePortImage, ClassEntry, Image};
 use crate::policer::{Policer, RateBucket};
 
 impl Image {
@@ -12,13 +11,10 @@ impl Image {
         self.policers.get(bridge_port)?.as_deref()
     }
 
-    /// Returns the bucket that an arriving frame is charged to. A decapsulated frame has none: the host that received
-    /// it from the VLAN or port has charged it.
+    /// Returns the ingress bucket of the bridge port that frames of `class` arrive on.
     #[inline]
-    pub(crate) fn ingress_bucket(&self, parsed: &Parsed) -> Option<&RateBucket> {
-        let class = &parsed.class;
-        let policer = self.policer(class.bridge_ports.index(class.word.bridge_port()))?;
-        policer.ingress.as_ref().filter(|_| !parsed.rx_meta.has_own_port())
+    pub(crate) fn ingress_bucket(&self, class: &ClassEntry) -> Option<&RateBucket> {
+        self.policer(class.bridge_ports.index(class.word.bridge_port()))?.ingress.as_ref()
     }
 
     /// Returns the bucket that frames to `to` are charged to. `to` must be an element of `bridge_ports` and not a copy,

@@ -17,6 +17,7 @@ use std::sync::Arc;
 
 use bridge_model::compile::{Tables, UnderlayLinkTable, UnderlayTable};
 use bridge_model::types::{BridgePortId, Fid, InterfaceId, SegmentId, Tpid, UnderlayId, VlanId};
+use wire::reserved::has_reserved_prefix;
 use wire::tunnel::Mark;
 
 use self::bridges::{Bridges, segments};
@@ -30,7 +31,6 @@ use super::{
     InterfaceImage, Push, ReservedImage,
 };
 use crate::counters::PortSlot;
-use crate::pipeline::is_reserved;
 
 pub(crate) use self::sources::{Sender, SourceImage, Sources};
 
@@ -357,7 +357,7 @@ fn link_image(
     };
     let mac = link.mac.to_u64();
     // The lower 15 bits of a real `raw_mac` are always 0, so the value 1 matches no frame.
-    let raw_mac = if is_reserved(mac) { 1 } else { (mac.swap_bytes() & !0xffff) >> 1 };
+    let raw_mac = if has_reserved_prefix(mac) { 1 } else { (mac.swap_bytes() & !0xffff) >> 1 };
     let vlan = link.vlan.map_or(0, VlanId::get);
     Ok(LinkImage { id, slot, mac, raw_mac, vlan, egress: add(out), kernel })
 }

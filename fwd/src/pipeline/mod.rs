@@ -66,7 +66,7 @@ pub(crate) use decap::{
 pub(crate) use egress::{redirect_target, siblings};
 pub(crate) use encap::{Fragmenter, encap_for_peer, flow_of};
 pub(crate) use lookup::{Destination, Source, check_source, destination, lookup_request};
-pub(crate) use parse::{Admission, Control, Parsed, RxMeta, admit, is_reserved};
+pub(crate) use parse::{Admission, Control, Parsed, RxMeta, admit};
 pub(crate) use rewrite::{fits, rewrite};
 
 use burst::BurstJob;

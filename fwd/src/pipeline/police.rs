@@ -38,7 +38,7 @@ impl Policed {
             scratch.actions[index] == Action::FLOOD
                 && image.fid(scratch.class(index).entry().word.fid()).has_rate_limits
         });
-        let bucket_of = |index| image.ingress_bucket(&scratch.get(index));
+        let bucket_of = |index| scratch.get(index).ingress_bucket(image);
         let excess = charge((frames, &*scratch), limited, bucket_of, ingress.now);
         let reason = DropReason::RateLimitIngress;
         for (index, frame) in excess.indices().filter_map(|at| Some((at, frames.get(at)?))) {

@@ -99,7 +99,7 @@ fn police(
     ingress: &Ingress,
 ) -> Option<(DropReason, Origin)> {
     let (origin, len) = (ingress.origin(parsed.rx_meta), len.saturating_sub(parsed.rx_meta.pop()));
-    if image.ingress_bucket(parsed).is_some_and(|bucket| !bucket.admit_one(ingress.now, len)) {
+    if parsed.ingress_bucket(image).is_some_and(|bucket| !bucket.admit_one(ingress.now, len)) {
         return Some((DropReason::RateLimitIngress, origin));
     }
     let is_excess = !image.admits_egress(to, len, ingress.now);

@@ -3,10 +3,12 @@
 //! Each check is a function from files to findings, so that a test can hand it a bad file.
 
 mod debug_output;
+mod layers;
 
 use std::path::Path;
 
 use self::debug_output::debug_output;
+use self::layers::upward_imports;
 use crate::tree::{self, File, TreeError};
 
 /// The length at which a source file is too long, in lines; aim for half of it.
@@ -35,9 +37,6 @@ const MACHINE_PATHS: &[&str] = &[
     concat!("/ro", "ot/"),
     concat!("/ho", "me/"),
 ];
-
-/// The folders of `daemon/src`, lowest first. A folder imports only from those before it, so none is in a cycle.
-const DAEMON_LAYERS: &[&str] = &["state", "status", "drivers", "control", "api", "startup"];
 
 /// Runs all checks and returns their findings.
 pub(crate) fn findings() -> Result<Vec<String>, TreeError> {
@@ -133,36 +132,6 @@ fn machine_paths(file: &File) -> Vec<String> {
             .iter()
             .find(|path| line.contains(*path))
             .map(|path| format!("`{path}` is a path of one machine: make it relative or an option"))
-    })
-}
-
-/// Finds imports in the daemon from a higher layer, and modules outside all layers.
-fn upward_imports(file: &File) -> Vec<String> {
-    let path = file.path.strip_prefix("daemon/src/");
-    let Some(path) = path.filter(|path| is_rust(path) && !["lib.rs", "main.rs"].contains(path))
-    else {
-        return Vec::new();
-    };
-    let folder = path.split_once('/').map_or("", |(folder, _)| folder);
-    let layers = DAEMON_LAYERS.join(" < ");
-    let Some(own) = DAEMON_LAYERS.iter().position(|layer| *layer == folder) else {
-        return vec![format!("{}: move it into one of the folders {layers}", file.path)];
-    };
-    // Number of `super::` steps from this file to the crate root.
-    let depth = path.trim_end_matches("/mod.rs").split('/').count();
-    let roots = ["crate::".to_owned(), "super::".repeat(depth)];
-    per_line(file, |line| {
-        let code = if line.trim_start().starts_with("//") { "" } else { line };
-        roots.iter().flat_map(|root| code.split(root.as_str()).skip(1)).find_map(|rest| {
-            if rest.starts_with(['{', '*']) {
-                return Some("import from each folder in a `use` of its own".to_owned());
-            }
-            let name = rest.split(|c: char| !(c.is_alphanumeric() || c == '_')).next()?;
-            let is_higher = DAEMON_LAYERS.iter().skip(own + 1).any(|layer| *layer == name);
-            is_higher.then(|| {
-                format!("`{folder}` must not import `{name}` ({layers}): move what they share down")
-            })
-        })
     })
 }
 

@@ -24,7 +24,7 @@ use crate::events::DropSample;
 use crate::frame::{BURST, Frame, FrameBurst, Io};
 use crate::image::{BridgePortImage, ClassEntry, Image, InterfaceImage};
 use crate::mac::Isa;
-use crate::storm::{StormBuckets, StormDirection, StormKind};
+use crate::storm::{StormBuckets, StormDirection};
 
 pub(super) use bulk::retag_burst;
 pub(super) use deadline::ForwardingDeadline;
@@ -367,7 +367,7 @@ impl<F: Frame> Egress<F> {
         ingress: &Ingress,
     ) {
         let rx_meta = parsed.rx_meta;
-        let kind = (StormDirection::Out, StormKind::of(parsed));
+        let kind = (StormDirection::Out, parsed.storm_kind());
         let len = frame.pkt_len().saturating_sub(rx_meta.pop());
         let mut refusal = |counters: &mut CounterWriter, to: &BridgePortImage| {
             let (limits, vid) = (image.storm_out(to), to.vid());

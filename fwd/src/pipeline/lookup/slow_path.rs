@@ -190,7 +190,7 @@ impl<'s, F: Frame> SlowLookup<'s, F> {
         } else {
             self.interface.storm(parsed.rx_meta.tagged())
         };
-        let (kind, class) = (StormKind::of(parsed), &parsed.class);
+        let (kind, class) = (parsed.storm_kind(), &parsed.class);
         let route = (StormDirection::In, kind);
         if limits == 0
             || self.storm.admit(&self.image.storms, limits, route, class.vid(), self.ingress.now)

@@ -7,6 +7,7 @@
 mod slow_path;
 
 use bridge_model::catalog::reason::DropReason;
+use wire::reserved::has_reserved_prefix;
 
 use super::lanes::{Lanes, all_equal, for_lanes, sum};
 use super::scratch::{ADDRESS, Action, Punted, Scratch};
@@ -19,16 +20,6 @@ pub(crate) use slow_path::{Admission, Control, Parsed, RxMeta, admit};
 
 /// The length of both MACs, two tags and the `EtherType`. A frame at least this long cannot have a truncated tag stack.
 pub(super) const HEAD: usize = 22;
-
-/// The first three bytes of every reserved destination.
-const RESERVED_PREFIXES: [u64; 4] = [0x01_80c2, 0x01_000c, 0x00_e02b, 0x03_534c];
-
-/// Whether the destination has the prefix of a reserved address.
-#[inline(always)]
-#[expect(clippy::needless_bitwise_bool, reason = "a branch would end the vector code")]
-pub(crate) fn is_reserved(destination: u64) -> bool {
-    RESERVED_PREFIXES.iter().fold(false, |any, prefix| any | (destination >> 24 == *prefix))
-}
 
 /// Loads eight bytes at `at` as a little-endian word; 0 if they extend past the end.
 #[inline(always)]
@@ -79,7 +70,7 @@ impl Head {
         // Tests for a group or zero source without a branch: bit 63 is set by shifting the group bit there, or by
         // subtracting 1 from 0.
         let is_bad_source = (src << 23 | src.wrapping_sub(1)) >> 63 != 0;
-        let needs_slow_path = is_reserved(dst) | is_bad_source | has_other_tag;
+        let needs_slow_path = has_reserved_prefix(dst) | is_bad_source | has_other_tag;
         let selector = if is_tagged { Selector(tci & 0xfff) } else { Selector::UNTAGGED };
         let selector = if needs_slow_path { Selector::SLOW_PATH } else { selector };
         Self { dst, src, selector, rx_meta: RxMeta::from_tag(bytes, is_tagged.then_some(tci)) }

@@ -13,6 +13,8 @@ use crate::counters::PortSlot;
 use crate::image::{
     ClassEntry, ClassKind, ClassWord, Flood, Image, InterfaceImage, OtherTags, ReservedImage,
 };
+use crate::policer::RateBucket;
+use crate::storm::StormKind;
 
 /// The parsed and classified headers of a frame that may be forwarded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -151,6 +153,25 @@ impl Parsed {
     #[inline]
     pub(crate) const fn is_broadcast(&self) -> bool {
         self.dst == 0xffff_ffff_ffff
+    }
+
+    /// Returns the kind that storm control counts the frame as, if it is flooded.
+    #[inline]
+    pub(crate) const fn storm_kind(&self) -> StormKind {
+        if self.is_broadcast() {
+            StormKind::Broadcast
+        } else if self.is_group() {
+            StormKind::Multicast
+        } else {
+            StormKind::UnknownUnicast
+        }
+    }
+
+    /// Returns the bucket that the arriving frame is charged to. A decapsulated frame has none: the host that received
+    /// it from the VLAN or port has charged it.
+    #[inline]
+    pub(crate) fn ingress_bucket<'i>(&self, image: &'i Image) -> Option<&'i RateBucket> {
+        image.ingress_bucket(&self.class).filter(|_| !self.rx_meta.has_own_port())
     }
 }
 

@@ -35,22 +35,28 @@ fn unfinished_work_markers_and_machine_paths_are_reported_by_line() {
 }
 
 #[test]
-fn import_from_a_higher_daemon_layer_is_reported() {
+fn import_from_a_higher_layer_is_reported() {
     let cases = [
-        ("control/mod.rs", "use crate::state::Shared;", 0),
-        ("control/punts.rs", "use crate::control::errors;", 0),
-        ("state/mod.rs", "use crate::control::ControlHandle;", 1),
-        ("status/site.rs", "let wire = crate::api::service::duration(gap);", 1),
-        ("state/mod.rs", "use super::status::STALLED;", 1),
-        ("state/ports.rs", "use super::super::status::STALLED;", 1),
-        ("state/ports.rs", "use super::status;", 0),
-        ("state/ports.rs", "use crate::{api, control};", 1),
-        ("state/ports.rs", "/// See [`crate::api`].", 0),
-        ("loose.rs", "", 1),
-        ("lib.rs", "pub mod api;", 0),
+        ("daemon/src/control/mod.rs", "use crate::state::Shared;", 0),
+        ("daemon/src/control/punts.rs", "use crate::control::errors;", 0),
+        ("daemon/src/state/mod.rs", "use crate::control::ControlHandle;", 1),
+        ("daemon/src/status/site.rs", "let wire = crate::api::service::duration(gap);", 1),
+        ("daemon/src/state/mod.rs", "use super::status::STALLED;", 1),
+        ("daemon/src/state/ports.rs", "use super::super::status::STALLED;", 1),
+        ("daemon/src/state/ports.rs", "use super::status;", 0),
+        ("daemon/src/state/ports.rs", "use crate::{api, control};", 1),
+        ("daemon/src/state/ports.rs", "/// See [`crate::api`].", 0),
+        ("daemon/src/loose.rs", "", 1),
+        ("daemon/src/lib.rs", "pub mod api;", 0),
+        ("fwd/src/storm.rs", "use crate::pipeline::Parsed;", 1),
+        ("fwd/src/storm.rs", "use super::pipeline::Parsed;", 1),
+        ("fwd/src/storm.rs", "use crate::Worker;", 1),
+        ("fwd/src/storm.rs", "    use super::*;", 0),
+        ("fwd/src/image/lag.rs", "use crate::live::NO_LEASE;", 0),
+        ("fwd/worker/src/run.rs", "use crate::pipeline::Parsed;", 0),
     ];
     for (path, text, count) in cases {
-        let found = upward_imports(&file(&format!("daemon/src/{path}"), text));
+        let found = upward_imports(&file(path, text));
         assert_eq!(found.len(), count, "{path}: {text}: {found:?}");
     }
 }
