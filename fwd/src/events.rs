@@ -4,7 +4,7 @@ use arrayvec::ArrayVec;
 use bridge_model::catalog::reason::{DropReason, PuntReason};
 use bridge_model::suppression::Handling;
 pub use bridge_model::switchover::{Copies, FrameOutcome, FrameReport};
-use bridge_model::types::{BridgePortId, Fid, InterfaceId, UnderlayId};
+use bridge_model::types::{BridgePortRef, InterfaceId, UnderlayId};
 use wire::tunnel::Mark;
 
 use crate::counters::PortSlot;
@@ -85,7 +85,7 @@ pub struct ProtocolFrame {
     pub link: UnderlayId,
     /// The ingress learning domain and bridge port, for frames that did not arrive on an underlay link. Replies are
     /// sent to this bridge port: see [`crate::Worker::inject`].
-    pub bridge_port: (Fid, BridgePortId),
+    pub bridge_port: BridgePortRef,
     /// The frame's length in bytes.
     pub len: u32,
     /// The frame, truncated to [`PROTOCOL_LEN`]. A consumed frame lacks the tag that selected the link.

@@ -66,6 +66,21 @@ pub trait Frame: Sized {
     fn pad_to(&mut self, len: usize) -> bool;
 }
 
+/// The bytes of a frame that still has the tags that classified it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TaggedBytes<'f> {
+    pub(crate) bytes: &'f [u8],
+    /// The length of those tags, which follow the MAC addresses.
+    pub(crate) pop: usize,
+}
+
+impl<'f> TaggedBytes<'f> {
+    #[inline]
+    pub(crate) fn of(frame: &'f impl Frame, pop: usize) -> Self {
+        Self { bytes: frame.bytes(), pop }
+    }
+}
+
 /// The pipeline stages that benchmarks time, in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {

@@ -192,7 +192,8 @@ impl StormBuckets {
         &mut self,
         storms: &[StormImage],
         index: u16,
-        (direction, kind): (StormDirection, StormKind),
+        direction: StormDirection,
+        kind: StormKind,
         vid: u16,
         now: u64,
     ) -> bool {
@@ -230,10 +231,11 @@ impl StormBuckets {
 
 #[cfg(test)]
 mod tests {
+    use super::StormDirection::{In, Out};
+    use super::StormKind::{Broadcast, Multicast, UnknownUnicast};
     use super::*;
 
     const HZ: u64 = 1_000;
-    const IN: (StormDirection, StormKind) = (StormDirection::In, StormKind::Broadcast);
 
     fn limit(frames_per_second: u32, burst: u32) -> StormLimits {
         let broadcast = Some(StormRate { frames_per_second, burst });
@@ -241,7 +243,7 @@ mod tests {
     }
 
     fn admitted(image: &[StormImage], state: &mut StormBuckets, vid: u16, now: u64) -> usize {
-        (0..100).filter(|_| state.admit(image, 0, IN, vid, now)).count()
+        (0..100).filter(|_| state.admit(image, 0, In, Broadcast, vid, now)).count()
     }
 
     #[test]
@@ -259,20 +261,8 @@ mod tests {
     fn broadcast_limit_does_not_affect_multicast_or_unknown_unicast() {
         let image = [StormImage::new(PortSlot(1), &limit(1, 1), &StormLimits::default(), HZ)];
         let mut state = StormBuckets::new(&image);
-        assert!((0..50).all(|_| state.admit(
-            &image,
-            0,
-            (StormDirection::In, StormKind::Multicast),
-            0,
-            0
-        )));
-        assert!((0..50).all(|_| state.admit(
-            &image,
-            0,
-            (StormDirection::In, StormKind::UnknownUnicast),
-            0,
-            0
-        )));
+        assert!((0..50).all(|_| state.admit(&image, 0, In, Multicast, 0, 0)));
+        assert!((0..50).all(|_| state.admit(&image, 0, In, UnknownUnicast, 0, 0)));
     }
 
     #[test]
@@ -280,9 +270,8 @@ mod tests {
         let image = [StormImage::new(PortSlot(1), &limit(1, 3), &limit(1, 2), HZ)];
         let mut state = StormBuckets::new(&image);
         assert_eq!(admitted(&image, &mut state, 7, 0), 2);
-        let out = (StormDirection::Out, StormKind::Broadcast);
-        assert_eq!((0..9).filter(|_| state.admit(&image, 0, out, 7, 0)).count(), 2);
-        assert_eq!((0..9).filter(|_| state.admit(&image, 0, out, 8, 0)).count(), 1);
+        assert_eq!((0..9).filter(|_| state.admit(&image, 0, Out, Broadcast, 7, 0)).count(), 2);
+        assert_eq!((0..9).filter(|_| state.admit(&image, 0, Out, Broadcast, 8, 0)).count(), 1);
     }
 
     #[test]
@@ -306,13 +295,13 @@ mod tests {
         let before = [port(9, 5), port(2, 5)];
         let mut old = StormBuckets::new(&before);
         for _ in 0..3 {
-            assert!(old.admit(&before, 1, IN, 0, 0));
+            assert!(old.admit(&before, 1, In, Broadcast, 0, 0));
         }
         let after = [port(2, 5), port(3, 5), port(9, 5)];
         let mut new = StormBuckets::new(&after);
         new.adopt(&mut old);
         let left = |state: &mut StormBuckets, index| {
-            (0..100).filter(|_| state.admit(&after, index, IN, 0, 0)).count()
+            (0..100).filter(|_| state.admit(&after, index, In, Broadcast, 0, 0)).count()
         };
         assert_eq!(left(&mut new, 0), 2);
         assert_eq!(left(&mut new, 1), 5);

@@ -11,6 +11,7 @@ use bridge_model::switchover::Side;
 use bridge_model::types::Fid;
 use wire::ethernet::ADDRESSES_LEN;
 
+use crate::frame::TaggedBytes;
 use crate::live::{hash16, mac_key};
 
 /// Slots in the table of watched MACs. A lookup probes at most `PROBES` of them.
@@ -105,14 +106,9 @@ impl TakeoverMonitor {
         }
     }
 
-    /// Records a frame flooded in period number `period`. Its first `pop` bytes of tags are ignored.
-    pub(crate) fn record_flood(
-        &self,
-        (fid, side): (Fid, Side),
-        (frame, pop): (&[u8], usize),
-        period: u64,
-    ) {
-        let hash = fingerprint(fid, frame, pop);
+    /// Records a frame flooded in period number `period`. Its classifying tags are ignored.
+    pub(crate) fn record_flood(&self, fid: Fid, side: Side, frame: TaggedBytes<'_>, period: u64) {
+        let hash = fingerprint(fid, frame);
         let Some(slot) = self.floods.get(hash16(hash) % FLOOD_SLOTS) else { return };
         let word = |period: u64, side: u64| hash << 17 | (period & 0xffff) << 1 | side;
         let (before, other) = (slot.swap(word(period, side as u64), Relaxed), side as u64 ^ 1);
@@ -131,7 +127,7 @@ impl TakeoverMonitor {
 }
 
 /// Hashes the start of a frame, ignoring its popped tags and its padding.
-fn fingerprint(fid: Fid, frame: &[u8], pop: usize) -> u64 {
+fn fingerprint(fid: Fid, TaggedBytes { bytes: frame, pop }: TaggedBytes<'_>) -> u64 {
     let (addresses, rest) = frame.split_at(frame.len().min(ADDRESSES_LEN));
     let mut bytes = [0; FINGERPRINT_LEN];
     let untagged = addresses.iter().chain(rest.get(pop..).unwrap_or_default());

@@ -240,8 +240,8 @@ impl<'i> Tracer<'i> {
             return Destination::Unknown;
         }
         let key = |mac| self.image.mac.hash(parsed.class.word.fid(), mac);
-        let keys = (key(parsed.src), key(parsed.dst));
-        let found = destination(Scalar, self.image, &parsed.class, keys);
+        let (src_key, dst_key) = (key(parsed.src), key(parsed.dst));
+        let found = destination(Scalar, self.image, &parsed.class, src_key, dst_key);
         if found != Destination::Unknown {
             let (mac, entry) = (MacAddr::from_u64(parsed.dst), self.entry(parsed, parsed.dst));
             self.steps.push(Step::Destination { mac, entry });

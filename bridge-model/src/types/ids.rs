@@ -70,6 +70,23 @@ impl BridgePortId {
     pub const MAX: Self = Self(4095);
 }
 
+/// A bridge port of this host's tables: its learning domain, and its number there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BridgePortRef {
+    pub fid: Fid,
+    pub id: BridgePortId,
+}
+
+impl BridgePortRef {
+    /// The placeholder for a frame that belongs to no bridge.
+    pub const NONE: Self = Self::new(Fid(0), BridgePortId(0));
+
+    #[inline]
+    pub const fn new(fid: Fid, id: BridgePortId) -> Self {
+        Self { fid, id }
+    }
+}
+
 number! {
     /// The sequence number of a set of compiled forwarding tables (an image) on this host.
     Epoch(u64)

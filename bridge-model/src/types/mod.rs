@@ -5,7 +5,9 @@ mod name;
 mod shared_map;
 mod shared_vec;
 
-pub use ids::{BridgePortId, Epoch, Fid, InterfaceId, PeerId, PortId, Revision, UnderlayId};
+pub use ids::{
+    BridgePortId, BridgePortRef, Epoch, Fid, InterfaceId, PeerId, PortId, Revision, UnderlayId,
+};
 pub use name::{InvalidName, Name};
 pub use shared_map::SharedMap;
 pub use shared_vec::{Elements, SharedVec};

@@ -150,7 +150,8 @@ impl TrunkProbes {
                     Some(entry) => site.numbering.covers(
                         &segment,
                         &site.topology,
-                        (entry.fid, entry.bridge_port),
+                        entry.fid,
+                        entry.bridge_port,
                     ),
                     None => learns_every_vm(&site.topology, &link.bridge),
                 }

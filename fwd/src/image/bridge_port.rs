@@ -48,8 +48,10 @@ impl BridgePortImage {
     /// Returns a bridge port on `interface`, with a layer 3 MTU of `mtu` bytes. `vid_counter` is the index of the
     /// per-VID counters; its low 12 bits are the VID, or 0 for a port without VIDs.
     pub(crate) fn new(
-        (interface, mtu): (InterfaceId, u16),
-        (port, vid_counter): (PortSlot, u32),
+        interface: InterfaceId,
+        mtu: u16,
+        port: PortSlot,
+        vid_counter: u32,
         push: Push,
         group: u16,
     ) -> Self {

@@ -66,7 +66,8 @@ impl EgressMap {
             }
             BridgePortRoute::Port { interface, port, vid, push } => {
                 let egress = self.interfaces.get(interface.index());
-                let egress = *egress.ok_or_else(|| dangling("a member", "interface", interface))?;
+                let (interface, mtu) =
+                    *egress.ok_or_else(|| dangling("a member", "interface", interface))?;
                 let counters = self.ports.get(port.index());
                 let (slot, vid_base) =
                     *counters.ok_or_else(|| dangling("a member", "port", port))?;
@@ -78,8 +79,10 @@ impl EgressMap {
                 };
                 let vid_counter = vid.map_or(0, |vid| vid_base | u32::from(vid.get()));
                 let image = BridgePortImage::new(
-                    egress,
-                    (slot, vid_counter),
+                    interface,
+                    mtu,
+                    slot,
+                    vid_counter,
                     push,
                     bridge_port.split_horizon,
                 );

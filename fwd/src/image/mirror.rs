@@ -30,8 +30,7 @@ pub(super) fn build(
         let to = tables.interfaces.get(mirror.to.index()).zip(interfaces.get(mirror.to.index()));
         let to = to.filter(|(table, _)| table.untagged_port.or(table.tagged_port).is_none());
         let (Some(slot), Some((table, image))) = (slot, to) else { continue };
-        let to =
-            BridgePortImage::new((mirror.to, table.mtu), (image.untagged_port, 0), Push::NONE, 0);
+        let to = BridgePortImage::new(mirror.to, table.mtu, image.untagged_port, 0, Push::NONE, 0);
         mirrors.resize(mirrors.len().max(slot.index() + 1), None);
         mirrors[slot.index()] = Some(MirrorImage { direction: mirror.direction, to });
     }

@@ -174,8 +174,8 @@ impl UnderlayImage {
                 limit: usize::from(u16::MAX),
             })?;
             let id = UnderlayId(number);
-            let (host, to) = ((tables, interfaces, lags), &mut domains.bridge_ports);
-            let image = link_image(id, link, slot(link.port)?, host, to)?;
+            let to = &mut domains.bridge_ports;
+            let image = link_image(id, link, slot(link.port)?, tables, interfaces, lags, to)?;
             by_interface.extend(tables.interfaces_of_link(link).into_iter().map(|on| (on, image)));
             links.push(image);
         }
@@ -331,7 +331,9 @@ fn link_image(
     id: UnderlayId,
     link: &UnderlayLinkTable,
     slot: PortSlot,
-    (tables, interfaces, lags): (&Tables, &[InterfaceImage], &Lags),
+    tables: &Tables,
+    interfaces: &[InterfaceImage],
+    lags: &Lags,
     bridge_ports: &mut Vec<BridgePortImage>,
 ) -> Result<LinkImage, ImageError> {
     let name = || format!("underlay link {id}");
@@ -344,15 +346,15 @@ fn link_image(
         bridge_ports.len() - 1
     };
     let push = link.vlan.map_or(Push::NONE, |vlan| Push::one(Tpid::CTag, vlan));
-    let egress = lags.egress_of(link.interface, mtu_of(link.interface)?);
-    let out = BridgePortImage::new(egress, (slot, 0), push, 0);
+    let (interface, mtu) = lags.egress_of(link.interface, mtu_of(link.interface)?);
+    let out = BridgePortImage::new(interface, mtu, slot, 0, push, 0);
     let kernel = match link.kernel {
         None => None,
         Some(kernel) => {
             let mtu = mtu_of(kernel)?;
             let own = interfaces.get(kernel.index()).map(|image| image.untagged_port);
             let own = own.unwrap_or(PortSlot::UNATTRIBUTED);
-            Some(add(BridgePortImage::new((kernel, mtu), (own, 0), Push::NONE, 0)))
+            Some(add(BridgePortImage::new(kernel, mtu, own, 0, Push::NONE, 0)))
         }
     };
     let mac = link.mac.to_u64();

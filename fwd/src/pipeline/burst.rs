@@ -3,7 +3,7 @@
 use bridge_model::types::InterfaceId;
 
 use super::control::Punt;
-use super::egress::{Delivery, Egress, Ingress, Outgoing};
+use super::egress::{Delivery, Egress, Flooding, Ingress, Outgoing};
 use super::lanes::{Lanes, fill};
 use super::lookup::{LearnSender, SlowLookup, select_arp_nd};
 use super::police::Policed;
@@ -16,7 +16,6 @@ use crate::live::Lease;
 use crate::mac::{Burst, Kernel};
 use crate::pause::Pause;
 use crate::publication::Installed;
-use crate::storm::StormBuckets;
 
 /// One burst and the worker state needed to process it.
 pub(super) struct BurstJob<'w, I: Io> {
@@ -44,7 +43,7 @@ impl<I: Io> Burst for BurstJob<'_, I> {
         let interface = image.ingress(id, lease);
         let ingress = Ingress::new(id, interface, now);
 
-        let class = classify(kernel, (image, interface), frames, scratch, egress, &ingress);
+        let class = classify(kernel, image, interface, frames, scratch, egress, &ingress);
         if !scratch.punted.is_empty() {
             PuntStage { punt, egress, io, interface, ingress }.run(scratch, frames);
             if frames.is_empty() {
@@ -57,7 +56,7 @@ impl<I: Io> Burst for BurstJob<'_, I> {
         }
         let (class, count) = (class.as_ref().filter(|_| !is_standby), frames.len().min(BURST));
         let counters = (!is_standby).then_some(&egress.counters);
-        lookup::load_age_clocks(image, scratch, (class, count), counters);
+        lookup::load_age_clocks(image, scratch, class, count, counters);
         if image.live.takeover_monitor.is_active() {
             failover::sample_unicast(&image.live.takeover_monitor, scratch, count);
         }
@@ -67,7 +66,7 @@ impl<I: Io> Burst for BurstJob<'_, I> {
         let (mut class, mut requests, mut policed) = (class, Lanes::NONE, Policed::NONE);
         if image.has_burst_extras {
             if image.has_rate_limits {
-                policed = Policed::ingress(egress, image, (frames, scratch), &ingress);
+                policed = Policed::ingress(egress, image, frames, scratch, &ingress);
             }
             if policed.excess == all {
                 io.release(frames);
@@ -79,28 +78,27 @@ impl<I: Io> Burst for BurstJob<'_, I> {
             class = class.filter(|_| requests | policed.limited == Lanes::NONE);
         }
         let (mut ready, mut counted) = (Lanes::NONE, Lanes::NONE);
-        let single_target =
-            lookup::lookup_burst(kernel, io, (image, interface), scratch, (class, count));
-        let waiting = if let Some((bridge_port, to)) = single_target {
+        let single = lookup::lookup_burst(kernel, io, image, interface, scratch, class, count);
+        let waiting = if let Some((bridge_port, to)) = single {
             io.stage_done(Stage::Lookup);
             let longest = if to.is_local() { scratch.longest(count) } else { None };
             if longest.is_some_and(|longest| to.fits(longest)) {
                 egress.forward_burst(io, frames, &scratch.rx_metas, *to, &ingress);
                 return Pause::NONE;
             }
-            ready = store_single_target(kernel, image, frames, scratch, (bridge_port, to), longest);
+            ready = store_single_target(kernel, image, frames, scratch, bridge_port, to, longest);
             all
         } else {
             let mut stage = SlowLookup::new(image, interface, storm, learn, egress, &ingress);
             let undecided = Lanes::select(count, |index| scratch.actions[index] == Action::FLOOD);
             let known = lookup::resolve_known(image, scratch, count, undecided - requests);
-            let known = stage.run(kernel, frames, scratch, (undecided, known), requests);
+            let known = stage.run(kernel, frames, scratch, undecided, known, requests);
             io.stage_done(Stage::Lookup);
             let refused = stage.storm_dropped;
             if refused | policed.limited != Lanes::NONE {
                 counted = egress.count_storm_drops(frames, scratch, refused, &ingress);
                 if policed.limited != Lanes::NONE {
-                    counted = counted | policed.egress(egress, image, (frames, scratch), &ingress);
+                    counted = counted | policed.egress(egress, image, frames, scratch, &ingress);
                 }
                 if counted == all {
                     io.release(frames);
@@ -116,7 +114,8 @@ impl<I: Io> Burst for BurstJob<'_, I> {
         if ready == all {
             egress.queue_burst(io, frames, scratch, now);
         } else {
-            send_each(egress, io, (image, storm), (frames, scratch), (ready, counted), &ingress);
+            let (flooding, handled) = (Flooding { image, storm }, Handled { ready, counted });
+            send_each(egress, io, flooding, frames, scratch, handled, &ingress);
         }
         Pause::NONE
     }
@@ -127,7 +126,8 @@ impl<I: Io> Burst for BurstJob<'_, I> {
 #[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
 fn classify<K: Kernel, F: Frame>(
     kernel: K,
-    (image, interface): (&Image, &InterfaceImage),
+    image: &Image,
+    interface: &InterfaceImage,
     frames: &mut FrameBurst<F>,
     scratch: &mut Scratch,
     egress: &mut Egress<F>,
@@ -135,7 +135,7 @@ fn classify<K: Kernel, F: Frame>(
 ) -> Option<ClassEntry> {
     fill(&mut scratch.actions, frames.len(), Action::FLOOD);
     if interface.has_underlay {
-        decap::classify(kernel, (image, interface), frames, scratch, egress, ingress)
+        decap::classify(kernel, image, interface, frames, scratch, egress, ingress)
     } else {
         parse::classify(image, interface, frames, scratch, &mut egress.counters)
     }
@@ -149,13 +149,14 @@ fn store_single_target<K: Kernel, F: Frame>(
     image: &Image,
     frames: &mut [F],
     scratch: &mut Scratch,
-    (bridge_port, to): (usize, &BridgePortImage),
+    bridge_port: usize,
+    to: &BridgePortImage,
     longest: Option<usize>,
 ) -> Lanes {
     let (count, mut ready) = (frames.len().min(BURST), Lanes::NONE);
     fill(&mut scratch.actions, count, Action::send(bridge_port));
     if let Some((lag, longest)) = image.lag(to).zip(longest) {
-        ready = rewrite_burst_for_lag(kernel, (lag, to), frames, scratch, longest);
+        ready = rewrite_burst_for_lag(kernel, lag, to, frames, scratch, longest);
     }
     if ready == Lanes::NONE {
         scratch.bridge_ports.fill(count, to.wide().0);
@@ -176,15 +177,24 @@ fn store_bridge_ports(image: &Image, scratch: &mut Scratch, lanes: Lanes) -> Lan
     })
 }
 
-/// Finishes stage 5 frame by frame, for a burst with mixed destinations. `ready` frames are already rewritten, and
-/// `counted` frames are already counted as dropped.
+/// The frames of a burst that earlier stages have dealt with.
+#[derive(Clone, Copy)]
+struct Handled {
+    /// Rewritten, and ready to be queued.
+    ready: Lanes,
+    /// Counted as dropped, but not yet freed.
+    counted: Lanes,
+}
+
+/// Finishes stage 5 frame by frame, for a burst with mixed destinations.
 #[inline(never)]
 fn send_each<I: Io>(
     egress: &mut Egress<I::Frame>,
     io: &mut I,
-    (image, storm): (&Image, &mut StormBuckets),
-    (frames, scratch): (&mut FrameBurst<I::Frame>, &Scratch),
-    (ready, counted): (Lanes, Lanes),
+    Flooding { image, storm }: Flooding<'_>,
+    frames: &mut FrameBurst<I::Frame>,
+    scratch: &Scratch,
+    Handled { ready, counted }: Handled,
     ingress: &Ingress,
 ) {
     for (index, frame) in frames.drain(..).enumerate().take(BURST) {
@@ -215,9 +225,9 @@ fn send_each<I: Io>(
             };
             egress.forward_slow(io, frame, &out);
         } else if let Some(reason) = action.reason() {
-            egress.redirect_or_drop(io, (image, ingress), frame, (reason, &scratch.get(index)));
+            egress.redirect_or_drop(io, image, ingress, frame, reason, &scratch.get(index));
         } else {
-            egress.flood(io, (image, storm), frame, &scratch.get(index), ingress);
+            egress.flood(io, Flooding { image, storm }, frame, &scratch.get(index), ingress);
         }
     }
 }
@@ -243,17 +253,17 @@ impl<I: Io> PuntStage<'_, I> {
             let Some(frame) = frames.pop_at(index) else { continue };
             match punted {
                 Punted::Control(control) => {
-                    let to = (frame, control);
-                    self.punt.handle_control(self.egress, self.io, self.interface, to, origin);
-                }
-                Punted::Packet(reason, link) => {
-                    decap::punt_packet(
+                    self.punt.handle_control(
                         self.egress,
                         self.io,
+                        self.interface,
                         frame,
-                        (reason, link, rx_meta),
+                        control,
                         origin,
                     );
+                }
+                Punted::Packet(reason, link) => {
+                    decap::punt_packet(self.egress, self.io, frame, reason, link, rx_meta, origin);
                 }
             }
         }

@@ -131,7 +131,8 @@ impl<F: Frame> Worker<F> {
                 ProtocolSender::new(parts.protocol, parts.interfaces, parts.ticks_per_second),
                 parts.samples,
                 deadline,
-                (parts.isa, parts.ticks_per_second),
+                parts.isa,
+                parts.ticks_per_second,
             ),
             scratch: Box::new(Scratch::new()),
             isa: parts.isa,
@@ -245,8 +246,8 @@ impl<F: Frame> Worker<F> {
     ) where
         F: 'f,
     {
-        for frame in frames {
-            self.egress.count_handover_drop(frame, reason, (interface, self.now));
+        for (frame, tx_meta) in frames {
+            self.egress.count_handover_drop(frame, tx_meta, reason, interface, self.now);
         }
     }
 
@@ -268,8 +269,8 @@ impl<F: Frame> Worker<F> {
         frame: F,
     ) {
         self.egress.counters.count_originated();
-        let to = BridgePortImage::new((interface, u16::MAX), (port, 0), Push::NONE, 0);
-        self.egress.send_priority(io, frame, (&to, 0), self.now);
+        let to = BridgePortImage::new(interface, u16::MAX, port, 0, Push::NONE, 0);
+        self.egress.send_priority(io, frame, &to, 0, self.now);
     }
 
     /// Sends a control plane frame to one bridge port, as if the learning domain had forwarded it. `frame` must not

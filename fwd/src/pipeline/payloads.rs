@@ -19,7 +19,8 @@ const AHEAD: usize = 4;
 #[inline(always)]
 pub(super) fn retain<K: Kernel, F: Frame>(
     kernel: K,
-    (frames, lens): (&mut [F], &[u64; BURST]),
+    frames: &mut [F],
+    lens: &[u64; BURST],
     lanes: Lanes,
     reads: impl Fn(&F) -> bool,
     step: impl Fn(&mut F) -> bool,

@@ -31,7 +31,8 @@ impl Policed {
     pub(super) fn ingress<F: Frame>(
         egress: &mut Egress<F>,
         image: &Image,
-        (frames, scratch): (&[F], &mut Scratch),
+        frames: &[F],
+        scratch: &mut Scratch,
         ingress: &Ingress,
     ) -> Self {
         let limited = Lanes::select(frames.len(), |index| {
@@ -39,7 +40,7 @@ impl Policed {
                 && image.fid(scratch.class(index).entry().word.fid()).has_rate_limits
         });
         let bucket_of = |index| scratch.get(index).ingress_bucket(image);
-        let excess = charge((frames, &*scratch), limited, bucket_of, ingress.now);
+        let excess = charge(frames, &*scratch, limited, bucket_of, ingress.now);
         let reason = DropReason::RateLimitIngress;
         for (index, frame) in excess.indices().filter_map(|at| Some((at, frames.get(at)?))) {
             scratch.actions[index] = Action::drop(reason);
@@ -55,7 +56,8 @@ impl Policed {
         self,
         egress: &mut Egress<F>,
         image: &Image,
-        (frames, scratch): (&[F], &Scratch),
+        frames: &[F],
+        scratch: &Scratch,
         ingress: &Ingress,
     ) -> Lanes {
         // Drop and flood actions are out of range as bridge port indices.
@@ -68,7 +70,7 @@ impl Policed {
             let is_for_df = class.entry().mark.is_flooded() && !to.takes_floods();
             image.egress_bucket(to).filter(|_| !is_reply && !is_for_df)
         };
-        let excess = charge((frames, scratch), self.limited, bucket_of, ingress.now);
+        let excess = charge(frames, scratch, self.limited, bucket_of, ingress.now);
         for index in excess.indices() {
             if let (Some(frame), Some(to)) = (frames.get(index), target(index)) {
                 let origin = ingress.origin(scratch.rx_metas[index]).for_egress(to);
@@ -82,7 +84,8 @@ impl Policed {
 /// Charges each frame among `lanes` to its bucket, if it has one. Returns the frames that find their bucket empty.
 #[inline]
 fn charge<'i, F: Frame>(
-    (frames, scratch): (&[F], &Scratch),
+    frames: &[F],
+    scratch: &Scratch,
     lanes: Lanes,
     bucket_of: impl Fn(usize) -> Option<&'i RateBucket>,
     now: u64,

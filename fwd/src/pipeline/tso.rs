@@ -32,7 +32,8 @@ impl<F: Frame> Worker<F> {
         &mut self,
         io: &mut I,
         interface: InterfaceId,
-        (frame, wire_len): (F, usize),
+        frame: F,
+        wire_len: usize,
         supports_offload: impl FnOnce(&I, InterfaceId) -> bool,
         now: u64,
     ) -> Result<(), F> {
@@ -65,7 +66,7 @@ impl<F: Frame> Worker<F> {
             }
         }
         if image.has_rate_limits
-            && let Some((reason, origin)) = police(image, (&parsed, len), to, &ingress)
+            && let Some((reason, origin)) = police(image, &parsed, len, to, &ingress)
         {
             egress.drop(io, frame, reason, origin);
             return Ok(());
@@ -94,7 +95,8 @@ impl<F: Frame> Worker<F> {
 #[inline(never)]
 fn police(
     image: &Image,
-    (parsed, len): (&Parsed, usize),
+    parsed: &Parsed,
+    len: usize,
     to: &BridgePortImage,
     ingress: &Ingress,
 ) -> Option<(DropReason, Origin)> {
@@ -117,8 +119,9 @@ fn known_local_target<'i>(
         _ => return None,
     };
     let fid = parsed.class.word.fid();
-    let keys = (image.mac.hash(fid, parsed.src), image.mac.hash(fid, parsed.dst));
-    let Destination::BridgePort(bridge_port) = destination(Scalar, image, &parsed.class, keys)
+    let (src_key, dst_key) = (image.mac.hash(fid, parsed.src), image.mac.hash(fid, parsed.dst));
+    let Destination::BridgePort(bridge_port) =
+        destination(Scalar, image, &parsed.class, src_key, dst_key)
     else {
         return None;
     };
@@ -126,10 +129,10 @@ fn known_local_target<'i>(
         .bridge_ports
         .get(bridge_port)
         .filter(|to| to.is_local() && image.lag(to).is_none())?;
-    let hit = image.mac.find(Scalar, keys.0);
+    let hit = image.mac.find(Scalar, src_key);
     match (check_source(image, rx_interface, &parsed, hit.as_ref()), hit) {
         (Source::Same, Some(hit)) => {
-            let age = image.ages.epoch(fid, keys.0);
+            let age = image.ages.epoch(fid, src_key);
             if hit.is_stale(age) {
                 hit.refresh(age);
             }

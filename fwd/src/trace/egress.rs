@@ -98,17 +98,16 @@ impl EgressTrace<'_, '_> {
 
     fn encapsulate(&self, to: &BridgePortImage) -> Result<Encapsulated, DropReason> {
         let (mut frame, pop) = (HeapFrame::new(self.frame), self.rx_meta.pop());
-        let about = (self.fid, self.mark);
-        let fragmenter = match encap_for_peer(self.image, &mut frame, pop, about, to) {
-            Ok(interface) => {
-                return Ok(Encapsulated { interface, frames: vec![frame.bytes().to_vec()] });
-            }
-            Err(DropReason::MtuExceeded) => {
-                Fragmenter::of(self.image, frame.bytes(), pop, to).ok_or(DropReason::MtuExceeded)?
-            }
-            Err(reason) => return Err(reason),
-        };
-        let interface = fragmenter.encapsulate(self.image, &mut frame, about, to)?;
+        let fragmenter =
+            match encap_for_peer(self.image, &mut frame, pop, self.fid, self.mark, to) {
+                Ok(interface) => {
+                    return Ok(Encapsulated { interface, frames: vec![frame.bytes().to_vec()] });
+                }
+                Err(DropReason::MtuExceeded) => Fragmenter::of(self.image, frame.bytes(), pop, to)
+                    .ok_or(DropReason::MtuExceeded)?,
+                Err(reason) => return Err(reason),
+            };
+        let interface = fragmenter.encapsulate(self.image, &mut frame, self.fid, self.mark, to)?;
         let identification = fragmenter.peer.state.next_identification();
         let fragment = |part| {
             let mut fragment = frame.clone();

@@ -8,7 +8,7 @@ use arrayvec::ArrayVec;
 use bridge_model::catalog::reason::{DropReason, PuntReason};
 use bridge_model::compile::Scope;
 use bridge_model::site;
-use bridge_model::types::InterfaceId;
+use bridge_model::types::{BridgePortRef, InterfaceId};
 use fwd::counters::{CounterLayout, Owner, PortSlot, Traffic};
 use fwd::heap::HeapFrame;
 use fwd::mac::{EntryView, Isa, LearnEvent};
@@ -319,7 +319,8 @@ fn m4_static_macs_only_applies_to_frames_relayed_in_a_switchover() {
     for (source, copies, dropped) in [(ANN, 4, vec![]), (BOB, 0, vec![DropReason::SourceNotStatic])]
     {
         let relayed = HeapFrame::new(&frame(BROADCAST, source, None));
-        bench.worker.relay(&mut bench.io, (trunk.fid, trunk.bridge_port), Mark::NONE, relayed);
+        let from = BridgePortRef::new(trunk.fid, trunk.bridge_port);
+        bench.worker.relay(&mut bench.io, from, Mark::NONE, relayed);
         bench.worker.flush(&mut bench.io, 0);
         let seen = bench.observe();
         assert_eq!((seen.sent.len(), seen.dropped), (copies, dropped));

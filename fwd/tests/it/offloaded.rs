@@ -25,8 +25,9 @@ fn forward_whole(
     is_supported: bool,
 ) -> Option<Observed> {
     let bytes = [segment, &REST].concat();
-    let frame = (HeapFrame::new(&bytes), segment.len());
-    let back = bench.worker.forward_offloaded(&mut bench.io, from, frame, |_, _| is_supported, HZ);
+    let (frame, len) = (HeapFrame::new(&bytes), segment.len());
+    let back =
+        bench.worker.forward_offloaded(&mut bench.io, from, frame, len, |_, _| is_supported, HZ);
     bench.worker.flush(&mut bench.io, HZ);
     let seen = bench.observe();
     let Err(back) = back else { return Some(seen) };

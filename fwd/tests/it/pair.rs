@@ -10,7 +10,7 @@ use bridge_model::lacp::Distribution;
 use bridge_model::site;
 use bridge_model::suppression::Handling;
 use bridge_model::topology::{Ageing, Topology};
-use bridge_model::types::{Fid, InterfaceId, MacAddr, Name};
+use bridge_model::types::{BridgePortRef, Fid, InterfaceId, MacAddr, Name};
 use fwd::counters::Owner;
 use fwd::mac::Isa;
 use fwd::{PUNT_LEN, ProtocolEvent, ProtocolFrame};
@@ -277,7 +277,7 @@ fn check_event(
         ProtocolEvent::Lacp { .. } => panic!("{at}: there are no aggregations"),
         ProtocolEvent::Switchover(_) => panic!("{at}: no VLAN passes"),
         ProtocolEvent::TooBig { .. } | ProtocolEvent::Neighbor(..) => {
-            let (fid, bridge_port) = event.bridge_port;
+            let BridgePortRef { fid, id: bridge_port } = event.bridge_port;
             let location = bench.numbering.locate(fid, bridge_port).expect("a place");
             let bridge = bench.topology.bridges.get(&location.owner);
             if matches!(event.event, ProtocolEvent::Neighbor(..)) {

@@ -131,8 +131,11 @@ fn section_2_7_super_frame_passes_whole_and_is_charged_whole() {
         let mut bytes = frame(ends.0, ends.1, None);
         bytes.resize(9250, 0);
         let mut forward = |now| {
-            let frame = (HeapFrame::new(&bytes), 1514);
-            bench.worker.forward_offloaded(&mut bench.io, from, frame, |_, _| true, now).unwrap();
+            let frame = HeapFrame::new(&bytes);
+            bench
+                .worker
+                .forward_offloaded(&mut bench.io, from, frame, 1514, |_, _| true, now)
+                .unwrap();
             bench.worker.flush(&mut bench.io, now);
             let Observed { sent, dropped, .. } = bench.observe();
             (sent.len(), dropped)

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bridge_model::catalog::reason::DropReason;
 use bridge_model::site;
-use bridge_model::types::{BridgePortId, Fid, InterfaceId, MacAddr, Name};
+use bridge_model::types::{BridgePortId, BridgePortRef, Fid, InterfaceId, MacAddr, Name};
 use fwd::counters::{Owner, PortSnapshot};
 use fwd::heap::HeapFrame;
 use fwd::mac::Isa;
@@ -122,14 +122,14 @@ fn drops(port: &PortSnapshot, reason: DropReason) -> u64 {
 }
 
 /// Returns the fid and bridge port number of a port of the bridge `web`.
-fn bridge_port(bench: &Bench, port: &Name) -> (Fid, BridgePortId) {
+fn bridge_port(bench: &Bench, port: &Name) -> BridgePortRef {
     let slot = bench.slots.find(&Owner::Port(port.clone())).unwrap();
     let all = bench.image.fids().flat_map(|fid| {
         bench.image.bridge_ports(fid).map(move |(bridge_port, slot)| (fid, bridge_port, slot))
     });
     let found: Vec<_> = all.filter(|(.., other)| *other == slot).collect();
     let [(fid, bridge_port, _)] = found[..] else { panic!("{found:?}") };
-    (fid, bridge_port)
+    BridgePortRef::new(fid, bridge_port)
 }
 
 #[test]
@@ -346,8 +346,8 @@ fn mss_is_clamped_for_tunnels_but_not_for_local_ports() {
     assert_eq!(mss(&seen.sent[0].1[54..]), 1460);
 }
 
-fn inject(bench: &mut Bench, (fid, bridge_port): (Fid, BridgePortId), data: &[u8]) -> Observed {
-    bench.worker.inject(&mut bench.io, fid, bridge_port, Mark::NONE, HeapFrame::new(data));
+fn inject(bench: &mut Bench, to: BridgePortRef, data: &[u8]) -> Observed {
+    bench.worker.inject(&mut bench.io, to.fid, to.id, Mark::NONE, HeapFrame::new(data));
     bench.worker.flush(&mut bench.io, 1);
     assert!(bench.worker.is_idle());
     bench.observe()
@@ -374,7 +374,7 @@ fn injected_frame_is_tagged_or_encapsulated_like_a_forwarded_one() {
 #[test]
 fn injected_frame_carries_its_mark_to_another_host() {
     let mut bench = bench();
-    let (fid, to_peer) = bridge_port(&bench, &Name::of_peer(&name("h2")));
+    let BridgePortRef { fid, id: to_peer } = bridge_port(&bench, &Name::of_peer(&name("h2")));
     let (mark, data) = (Mark::REDIRECTED.flooded(), frame(BROADCAST, None, 60));
     bench.worker.inject(&mut bench.io, fid, to_peer, mark, HeapFrame::new(&data));
     bench.worker.flush(&mut bench.io, 1);
@@ -386,10 +386,11 @@ fn injected_frame_carries_its_mark_to_another_host() {
 fn undeliverable_injected_frame_is_dropped_without_a_too_big_report() {
     let mut bench = bench();
     let data = frame(ANN, None, 60);
-    let (fid, _) = bridge_port(&bench, &name("a2"));
-    for missing in
+    let fid = bridge_port(&bench, &name("a2")).fid;
+    for (fid, id) in
         [(fid, BridgePortId(4000)), (fid, BridgePortId(0)), (Fid(60_000), BridgePortId(1))]
     {
+        let missing = BridgePortRef::new(fid, id);
         assert_eq!(inject(&mut bench, missing, &data).dropped, [DropReason::NoDestination]);
     }
     let to_peer = bridge_port(&bench, &Name::of_peer(&name("h2")));

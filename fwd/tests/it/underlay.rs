@@ -280,7 +280,7 @@ fn arp_request_for_a_known_address_is_answered_and_not_flooded() {
     let bridged = ProtocolEvent::Neighbor(Handling::Bridged, Mark::NONE);
     assert_eq!((copies[0].event, &*copies[0].bytes), (bridged, &*asked));
     let fid = bench.numbering.fid_of_bridge(&name("web"), None).unwrap();
-    assert_eq!(copies[0].bridge_port.0, fid);
+    assert_eq!(copies[0].bridge_port.fid, fid);
     let neighbors = bench.learner.live().neighbors();
     assert!(neighbors.insert(fid, request.target.into(), bob, false));
     let (before, sent) = (bench.counters.snapshot().accounting().originated, port(&bench, "a2").tx);

@@ -105,7 +105,8 @@ impl Outbound {
 
     fn push_singles(
         &mut self,
-        (interface, is_vm): (InterfaceId, bool),
+        interface: InterfaceId,
+        is_vm: bool,
         frames: &mut FrameBurst<MbufFrame>,
         tx_metas: &[TxMeta],
     ) -> usize {
@@ -205,8 +206,13 @@ impl<D: FnMut(InterfaceId, Taken<'_>)> Batcher<D> {
         self.batch.tx_metas.push(tx_meta);
     }
 
-    fn push_copy(&mut self, pool: &Mempool, frame: &MbufFrame, to: (TxMeta, InterfaceId)) {
-        let (tx_meta, interface) = to;
+    fn push_copy(
+        &mut self,
+        pool: &Mempool,
+        frame: &MbufFrame,
+        tx_meta: TxMeta,
+        interface: InterfaceId,
+    ) {
         let empty = pool.allocate().map(MbufFrame::from);
         match empty.and_then(|mut copy| copy.fill_from(frame).then_some(copy)) {
             Some(copy) => self.push(copy, tx_meta, interface),
@@ -229,11 +235,11 @@ impl Inbound {
             if position == Position::Single {
                 batcher.push(frame, tx_meta, interface);
             } else {
-                batcher.push_copy(pool, &frame, (tx_meta, interface));
+                batcher.push_copy(pool, &frame, tx_meta, interface);
                 group.push(frame);
                 for repeat in self.repeats.read_chunk(repeats.into()).into_iter().flatten() {
                     let Some(frame) = group.get(usize::from(repeat.original)) else { continue };
-                    batcher.push_copy(pool, frame, (repeat.tx_meta, repeat.interface));
+                    batcher.push_copy(pool, frame, repeat.tx_meta, repeat.interface);
                 }
                 if position == Position::EndOfGroup {
                     free_bulk(&mut group);
@@ -318,7 +324,7 @@ impl HandOver {
         } else if self.is_flooding && route.is_vm && frames.iter().all(is_plain) {
             ring.push_grouped(interface, frames, tx_metas)
         } else {
-            ring.push_singles((interface, route.is_vm), frames, tx_metas)
+            ring.push_singles(interface, route.is_vm, frames, tx_metas)
         }
     }
 

@@ -53,11 +53,11 @@ impl OffloadBurst<'_> {
         // Forward the earlier frames first, to keep the order.
         self.forward_finished();
         let supports_offload = |io: &DpdkIo, exit| io.supports_offload(exit, &offload);
-        let frame = (frame.into(), offload.wire_len());
         let passed = self.worker.forward_offloaded(
             self.io,
             self.interface,
-            frame,
+            frame.into(),
+            offload.wire_len(),
             supports_offload,
             self.now,
         );

@@ -2,7 +2,7 @@
 
 use crate::frame::MbufFrame;
 use crate::handle::Shared;
-use bridge_model::types::{BridgePortId, Fid, InterfaceId};
+use bridge_model::types::{BridgePortId, BridgePortRef, Fid, InterfaceId};
 use fwd::counters::PortSlot;
 use rte_rs::Mempool;
 use rtrb::{Consumer, Producer, RingBuffer};
@@ -28,7 +28,7 @@ pub(crate) enum Originated {
     /// Forward by destination MAC, as if received on a bridge port.
     Relay {
         /// The learning domain and ingress bridge port.
-        source: (Fid, BridgePortId),
+        source: BridgePortRef,
         /// The mark to send to other hosts.
         mark: Mark,
         frame: MbufFrame,
@@ -125,7 +125,7 @@ impl Originator {
     /// Queues a frame for forwarding as if it had arrived on a bridge port: see [`fwd::Worker::relay`].
     pub fn relay(
         &mut self,
-        source: (Fid, BridgePortId),
+        source: BridgePortRef,
         mark: Mark,
         frame: &[u8],
     ) -> Result<(), OriginateError> {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bridge_model::compile::{SwitchoverRole, SwitchoverTable};
 use bridge_model::switchover::{Copies, FrameOutcome, FrameReport, Side};
 use bridge_model::topology::NativeEgress;
-use bridge_model::types::{BridgePortId, Epoch, Fid, InterfaceId, Name, VlanId, VlanTag};
+use bridge_model::types::{BridgePortRef, Epoch, InterfaceId, Name, VlanId, VlanTag};
 use wire::ethernet::{ADDRESSES_LEN, Header, TAG_LEN, has_tag_at};
 
 use super::digest::FrameDigest;
@@ -87,7 +87,7 @@ pub struct Relay {
     image: Epoch,
     vlans: Vec<Vlan>,
     /// Frames from workers that already run a newer image than `image`.
-    early: Vec<(FrameReport, (Fid, BridgePortId), Vec<u8>)>,
+    early: Vec<(FrameReport, BridgePortRef, Vec<u8>)>,
     /// Digests from old forwarders that are still within the digest delay, with their arrival times.
     received: VecDeque<(Duration, FrameDigest)>,
     /// When the queues were last checked.
@@ -160,7 +160,7 @@ impl Relay {
         &mut self,
         now: Duration,
         sight: FrameReport,
-        location: (Fid, BridgePortId),
+        location: BridgePortRef,
         frame: &[u8],
     ) -> Vec<Step> {
         let is_early = sight.image > self.image;
@@ -185,9 +185,9 @@ impl Relay {
             FrameOutcome::Flooded(copies) => (copies, false),
         };
         let mut steps = Vec::new();
-        for vlan in self.vlans.iter_mut().filter(|vlan| vlan.table.fid == location.0) {
+        for vlan in self.vlans.iter_mut().filter(|vlan| vlan.table.fid == location.fid) {
             // `location` is the destination's bridge port for known unicast, and otherwise the ingress port.
-            let side = match (is_known, vlan.table.bridge_port == location.1) {
+            let side = match (is_known, vlan.table.bridge_port == location.id) {
                 (true, false) => continue,
                 (false, true) => Side::Fabric,
                 _ => Side::Bridge,

@@ -10,7 +10,7 @@ use bridge_model::compile::{
 };
 use bridge_model::replicated::Replicated;
 use bridge_model::topology::{Topology, VlanSet};
-use bridge_model::types::{Epoch, MacAddr, Name};
+use bridge_model::types::{BridgePortRef, Epoch, MacAddr, Name};
 use failover::announce::{Audience, MacSide, Plan, RecentMac, Site, vids_of_peer};
 use failover::claims::{Run, Setting};
 use failover::gateway::{Action, Event, Gateway, Host, LagHold, Peer, Progress, Round, Underlay};
@@ -203,7 +203,7 @@ impl DataPlane {
                     io.outputs.push(Output::Trunk(Frame::from_bytes(&bytes)));
                 }
                 Step::ToBridge(table, bytes) => {
-                    let from = (table.fid, table.bridge_port);
+                    let from = BridgePortRef::new(table.fid, table.bridge_port);
                     self.workers.relay(io, from, table.segment, Frame::from_bytes(&bytes));
                 }
             }
@@ -548,7 +548,7 @@ impl DataPlane {
             }
             let frame = Frame { vlan, source: mac, destination: BROADCAST, number: 0 };
             for to in ports {
-                self.workers.inject(io, (fid, *to), frame);
+                self.workers.inject(io, fid, *to, frame);
             }
             frames += ports.len();
         }

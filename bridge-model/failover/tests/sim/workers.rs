@@ -7,7 +7,7 @@ use std::time::Duration;
 use bridge_model::compile::{BridgePortRoute, Class, Numbering, Redirect, Tables, TaggedClasses};
 use bridge_model::switchover::{Copies, FrameOutcome, FrameReport};
 use bridge_model::topology::SendsTo;
-use bridge_model::types::{BridgePortId, Epoch, Fid, PeerId, SegmentId, VlanId};
+use bridge_model::types::{BridgePortId, BridgePortRef, Epoch, Fid, PeerId, SegmentId, VlanId};
 use failover::gateway::{DeadlineSlot, NEVER};
 
 use crate::process::{Io, Output};
@@ -63,7 +63,7 @@ impl Inside<'_> {
 }
 
 /// A copy of a frame for the switchover relay.
-pub(crate) type FrameCopy = (FrameReport, (Fid, BridgePortId), Vec<u8>);
+pub(crate) type FrameCopy = (FrameReport, BridgePortRef, Vec<u8>);
 
 #[derive(Debug)]
 pub(crate) struct Workers {
@@ -159,7 +159,7 @@ impl Workers {
             }
             _ => {
                 let bytes = frame.to_bytes(Some(self.vids[frame.vlan]));
-                self.copy(image, FrameOutcome::Standby(TRUNK), (Fid(0), BridgePortId(0)), bytes);
+                self.copy(image, FrameOutcome::Standby(TRUNK), BridgePortRef::NONE, bytes);
                 None
             }
         }
@@ -169,7 +169,7 @@ impl Workers {
         &mut self,
         image: &Image,
         outcome: FrameOutcome,
-        location: (Fid, BridgePortId),
+        location: BridgePortRef,
         bytes: Vec<u8>,
     ) {
         if !image.tables.switchovers.is_empty() {
@@ -208,7 +208,7 @@ impl Workers {
                 self.copy(
                     image,
                     FrameOutcome::RemoteSegment(copies),
-                    (fid, to),
+                    BridgePortRef::new(fid, to),
                     frame.to_bytes(None),
                 );
             }
@@ -222,7 +222,12 @@ impl Workers {
             |bridge_port| matches!(image.route(fid, bridge_port), BridgePortRoute::Tunnel { .. });
         let is_alone = is_tunnel(from) && !mark.is_flooded && frame.destination != BROADCAST;
         let copies = if is_alone { Copies::OnlyHere } else { Copies::Elsewhere };
-        self.copy(image, FrameOutcome::Flooded(copies), (fid, from), frame.to_bytes(None));
+        self.copy(
+            image,
+            FrameOutcome::Flooded(copies),
+            BridgePortRef::new(fid, from),
+            frame.to_bytes(None),
+        );
         let flooded = Inside { mark: Mark { is_flooded: true, ..mark }, ..inside };
         for &to in &image.tables.fids[fid.index()].flood {
             if to != from && !(by_tunnel.is_some() && is_tunnel(to)) {
@@ -260,7 +265,7 @@ impl Workers {
     }
 
     /// Sends a frame of the control plane to one bridge port.
-    pub(crate) fn inject(&self, io: &mut Io<'_>, (fid, to): (Fid, BridgePortId), frame: Frame) {
+    pub(crate) fn inject(&self, io: &mut Io<'_>, fid: Fid, to: BridgePortId, frame: Frame) {
         let (image, mark) = (&*self.images[0], Mark::default());
         self.send(
             io,
@@ -273,7 +278,7 @@ impl Workers {
     pub(crate) fn relay(
         &mut self,
         io: &mut Io<'_>,
-        (fid, from): (Fid, BridgePortId),
+        BridgePortRef { fid, id: from }: BridgePortRef,
         segment: SegmentId,
         frame: Frame,
     ) {

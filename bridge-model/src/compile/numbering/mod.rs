@@ -207,7 +207,8 @@ impl Numbering {
         &self,
         scope: &Scope,
         topology: &Topology,
-        (fid, bridge_port): (Fid, BridgePortId),
+        fid: Fid,
+        bridge_port: BridgePortId,
     ) -> bool {
         let ids = self.domain_ids(fid).map(|(_, ids)| ids).filter(|n| !n.retired);
         let port_key = ids.and_then(|ids| Some((&ids.domain, ids.by_id.get(&bridge_port)?)));

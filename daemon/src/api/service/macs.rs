@@ -316,7 +316,7 @@ pub(super) fn count_learned(shared: &Shared, site: &SiteView, scope: &Scope) -> 
     let filter = Filter { is_static: Some(false), ..Filter::default() };
     let is_covered = |entry: &&EntryView| {
         *scope == Scope::All
-            || site.numbering.covers(scope, &site.topology, (entry.fid, entry.bridge_port))
+            || site.numbering.covers(scope, &site.topology, entry.fid, entry.bridge_port)
     };
     let count = find(shared, site, &filter).iter().filter(is_covered).count();
     u64::try_from(count).unwrap_or(u64::MAX)

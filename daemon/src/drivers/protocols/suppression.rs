@@ -41,7 +41,7 @@ impl Suppression {
         handling: Handling,
         frame: &ProtocolFrame,
     ) -> Option<Vec<u8>> {
-        let actions = self.cache.frame(now, frame.bridge_port.0, handling, &frame.bytes);
+        let actions = self.cache.frame(now, frame.bridge_port.fid, handling, &frame.bytes);
         self.act(actions)
     }
 

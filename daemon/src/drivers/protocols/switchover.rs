@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bridge_model::compile::SwitchoverTable;
+use bridge_model::types::BridgePortRef;
 use failover::gateway::{Event, Gateway};
 use failover::switchover::Step;
 use fwd::{FrameReport, ProtocolFrame};
@@ -71,7 +72,8 @@ impl Thread {
                 Step::ToBridge(table, frame) => {
                     let mark = Mark::from(table.segment);
                     originator.is_some_and(|originator| {
-                        originator.relay((table.fid, table.bridge_port), mark, frame).is_ok()
+                        let from = BridgePortRef::new(table.fid, table.bridge_port);
+                        originator.relay(from, mark, frame).is_ok()
                     })
                 }
             };

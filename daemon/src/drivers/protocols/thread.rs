@@ -3,7 +3,7 @@
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use bridge_model::types::InterfaceId;
+use bridge_model::types::{BridgePortRef, InterfaceId};
 use cluster::inbox::Inbox;
 use failover::Timing;
 use failover::claims::Claim;
@@ -291,7 +291,7 @@ impl Thread {
                 self.act_for_lags(now);
             }
             ProtocolEvent::TooBig { mtu } => {
-                let (fid, bridge_port) = frame.bridge_port;
+                let BridgePortRef { fid, id: bridge_port } = frame.bridge_port;
                 if let Some(answer) = self.too_big.too_big(now, fid, &frame.bytes, mtu) {
                     self.statistics.too_big += 1;
                     let worker = self.transmitter.originators.get_mut(worker);

@@ -246,8 +246,8 @@ impl<'a> Builder<'a> {
             vids[usize::from(vid.get() / 64) & 63] |= 1 << (vid.get() % 64);
         }
         let mtu = self.tables.interfaces[relay.interface.index()].mtu;
-        let count_for = (facts.slot, facts.vid_base);
-        let to = BridgePortImage::new((relay.interface, mtu), count_for, Push::NONE, 0);
+        let to =
+            BridgePortImage::new(relay.interface, mtu, facts.slot, facts.vid_base, Push::NONE, 0);
         Ok(RelayImage { to, lag: self.lags.of(relay.interface).cloned(), vids })
     }
 

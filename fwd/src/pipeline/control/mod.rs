@@ -39,14 +39,15 @@ impl Punt {
         egress: &mut Egress<I::Frame>,
         io: &mut I,
         interface: &InterfaceImage,
-        (frame, control): (I::Frame, Control),
+        frame: I::Frame,
+        control: Control,
         origin: Origin,
     ) {
         // LACP has its own rate limit, so that a flood of other control frames cannot take a LAG down.
         if interface.lag_member != 0
             && control.action == ReservedAction::Consume(PuntReason::SlowProtocol)
         {
-            if egress.protocol.send_lacp(frame.bytes(), (origin.interface, origin.now)) {
+            if egress.protocol.send_lacp(frame.bytes(), origin.interface, origin.now) {
                 egress.counters.count_consumed(origin.port, PuntReason::SlowProtocol);
                 return egress.discard(io, frame);
             }
@@ -119,14 +120,14 @@ fn relay<I: Io>(
         if let Some(to) = pending.replace(to)
             && let Some(copy) = egress.copy(io, &frame, &to, origin)
         {
-            egress.send_priority(io, copy, (&to, control.vid), origin.now);
+            egress.send_priority(io, copy, &to, control.vid, origin.now);
         }
     }
     match pending {
         Some(to) if !fits(&frame, 0, &to) => {
             egress.drop(io, frame, DropReason::MtuExceeded, origin.for_egress(&to));
         }
-        Some(to) => egress.send_priority(io, frame, (&to, control.vid), origin.now),
+        Some(to) => egress.send_priority(io, frame, &to, control.vid, origin.now),
         None => egress.drop(io, frame, DropReason::BpduNoRelay, origin),
     }
 }

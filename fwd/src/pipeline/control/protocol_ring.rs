@@ -3,7 +3,7 @@
 use arrayvec::ArrayVec;
 use bridge_model::catalog::reason::PuntReason;
 use bridge_model::suppression::Handling;
-use bridge_model::types::{BridgePortId, Epoch, Fid, InterfaceId, UnderlayId};
+use bridge_model::types::{BridgePortId, BridgePortRef, Epoch, InterfaceId, UnderlayId};
 use rtrb::Producer;
 use wire::ethernet::{ADDRESSES_LEN, HEADER_LEN};
 use wire::ip::{ETHER_TYPE_IPV6, IPV6_HEADER_LEN};
@@ -11,6 +11,7 @@ use wire::neighbor::{Arp, ETHER_TYPE_ARP, NEIGHBOR_ADVERTISEMENT};
 use wire::tunnel::Mark;
 
 use crate::events::{FrameOutcome, FrameReport, ProtocolEvent, ProtocolFrame};
+use crate::frame::TaggedBytes;
 
 /// Maximum oversized frames reported per second. The protocol thread sends far fewer replies; this limit keeps the ring
 /// free for other traffic.
@@ -37,8 +38,6 @@ const BFD_RESERVE: usize = 64;
 /// Ring slots reserved for BFD and next hop replies. A peer goes down without either, so a flood of other packets must
 /// not displace them.
 const RESERVE: usize = BFD_RESERVE + 32;
-/// Placeholder for a frame that belongs to no bridge.
-const NO_BRIDGE_PORT: (Fid, BridgePortId) = (Fid(0), BridgePortId(0));
 
 /// A token bucket whose depth is one second's worth of tokens.
 #[derive(Clone, Copy, Debug)]
@@ -123,14 +122,15 @@ impl ProtocolSender {
     }
 
     /// Sends an underlay protocol packet ([`ProtocolEvent::Consumed`], [`ProtocolEvent::Copied`]) received on `link` of
-    /// `interface`, without the `pop` bytes of the link's tag. Returns false if it is rate-limited or the ring is full.
+    /// `interface`, without the link's tag. Returns false if it is rate-limited or the ring is full.
     #[inline(never)]
     pub(in crate::pipeline) fn send_packet(
         &mut self,
         event: ProtocolEvent,
         link: UnderlayId,
-        (frame, pop): (&[u8], usize),
-        (interface, now): (InterfaceId, u64),
+        frame: TaggedBytes<'_>,
+        interface: InterfaceId,
+        now: u64,
     ) -> bool {
         let Some(limits) = self.by_interface.get_mut(interface.index()) else { return false };
         let (ProtocolEvent::Consumed(reason) | ProtocolEvent::Copied(reason)) = event else {
@@ -138,7 +138,7 @@ impl ProtocolSender {
         };
         let (limit, reserve) = match reason {
             PuntReason::Bfd => (&mut limits.bfd, 0),
-            PuntReason::UnderlayNeighbor if is_unicast_reply(frame, pop) => {
+            PuntReason::UnderlayNeighbor if is_unicast_reply(frame) => {
                 (&mut limits.replies, BFD_RESERVE)
             }
             PuntReason::UnderlayNeighbor => (&mut limits.requests, RESERVE),
@@ -147,87 +147,85 @@ impl ProtocolSender {
         };
         self.ring.slots() > reserve
             && limit.take(now)
-            && self.push(event, (link, NO_BRIDGE_PORT), frame, pop)
+            && self.push(event, link, BridgePortRef::NONE, frame)
     }
 
     /// Sends a slow protocol frame from a LAG member. Returns false if it is rate-limited or the ring is full. It may
     /// use the reserved slots, since the link goes down without it.
     #[inline(never)]
-    pub(super) fn send_lacp(&mut self, frame: &[u8], (interface, now): (InterfaceId, u64)) -> bool {
+    pub(super) fn send_lacp(&mut self, frame: &[u8], interface: InterfaceId, now: u64) -> bool {
         let limits = self.by_interface.get_mut(interface.index());
         limits.is_some_and(|limits| limits.lacp.take(now))
             && self.push(
                 ProtocolEvent::Lacp { interface },
-                (UnderlayId(0), NO_BRIDGE_PORT),
-                frame,
-                0,
+                UnderlayId(0),
+                BridgePortRef::NONE,
+                TaggedBytes { bytes: frame, pop: 0 },
             )
     }
 
-    /// Sends a copy of an ARP or ND frame for neighbour learning, without the `pop` bytes of classifying tags. If the
+    /// Sends a copy of an ARP or ND frame for neighbour learning, without its classifying tags. If the
     /// copy is lost, an outdated entry lasts until it is verified (rule S6).
     #[inline(never)]
     pub(in crate::pipeline) fn send_neighbor_copy(
         &mut self,
-        (handling, mark): (Handling, Mark),
-        bridge_port: (Fid, BridgePortId),
-        (frame, pop): (&[u8], usize),
-        (interface, now): (InterfaceId, u64),
+        handling: Handling,
+        mark: Mark,
+        bridge_port: BridgePortRef,
+        frame: TaggedBytes<'_>,
+        interface: InterfaceId,
+        now: u64,
     ) {
         let Some(limits) = self.by_interface.get_mut(interface.index()) else { return };
         if self.ring.slots() > RESERVE && limits.neighbors.take(now) {
-            self.push(
-                ProtocolEvent::Neighbor(handling, mark),
-                (UnderlayId(0), bridge_port),
-                frame,
-                pop,
-            );
+            self.push(ProtocolEvent::Neighbor(handling, mark), UnderlayId(0), bridge_port, frame);
         }
     }
 
-    /// Sends a copy of a frame of a VLAN in switchover, without `pop` bytes of tags. If the ring is full, the next copy
+    /// Sends a copy of a frame of a VLAN in switchover, without its tags. If the ring is full, the next copy
     /// reports the loss.
     #[inline(never)]
     pub(in crate::pipeline) fn send_switchover_copy(
         &mut self,
-        (outcome, image): (FrameOutcome, Epoch),
-        bridge_port: (Fid, BridgePortId),
-        (frame, pop): (&[u8], usize),
+        outcome: FrameOutcome,
+        image: Epoch,
+        bridge_port: BridgePortRef,
+        frame: TaggedBytes<'_>,
     ) {
         let event = ProtocolEvent::Switchover(FrameReport { outcome, image, missed: self.missed });
-        let is_sent = self.ring.slots() > RESERVE
-            && self.push(event, (UnderlayId(0), bridge_port), frame, pop);
+        let is_sent =
+            self.ring.slots() > RESERVE && self.push(event, UnderlayId(0), bridge_port, frame);
         self.missed = !is_sent;
     }
 
-    /// Reports a frame from `bridge_port` that exceeds the egress `mtu`, without its first `pop` bytes of tags. A lost
+    /// Reports a frame from `bridge_port` that exceeds the egress `mtu`, without its tags. A lost
     /// report is harmless, because the sender retries.
     #[inline(never)]
     pub(in crate::pipeline) fn send_too_big(
         &mut self,
         mtu: u16,
-        bridge_port: (Fid, BridgePortId),
-        (frame, pop): (&[u8], usize),
+        bridge_port: BridgePortRef,
+        frame: TaggedBytes<'_>,
         now: u64,
     ) {
         // Bridge port 0 marks a frame from the control plane itself.
-        let is_group = frame.first().is_none_or(|byte| byte & 1 != 0);
+        let is_group = frame.bytes.first().is_none_or(|byte| byte & 1 != 0);
         if !is_group
-            && bridge_port.1 != BridgePortId(0)
+            && bridge_port.id != BridgePortId(0)
             && self.ring.slots() > RESERVE
             && self.too_big.take(now)
         {
-            self.push(ProtocolEvent::TooBig { mtu }, (UnderlayId(0), bridge_port), frame, pop);
+            self.push(ProtocolEvent::TooBig { mtu }, UnderlayId(0), bridge_port, frame);
         }
     }
 
-    /// Pushes a frame without the `pop` bytes after its MAC addresses. Returns false if the ring is full.
+    /// Pushes a frame without its classifying tags. Returns false if the ring is full.
     fn push(
         &mut self,
         event: ProtocolEvent,
-        (link, bridge_port): (UnderlayId, (Fid, BridgePortId)),
-        frame: &[u8],
-        pop: usize,
+        link: UnderlayId,
+        bridge_port: BridgePortRef,
+        TaggedBytes { bytes: frame, pop }: TaggedBytes<'_>,
     ) -> bool {
         let (addresses, rest) = frame.split_at(frame.len().min(ADDRESSES_LEN));
         let rest = rest.get(pop..).unwrap_or_default();
@@ -242,9 +240,9 @@ impl ProtocolSender {
     }
 }
 
-/// Whether an ARP or ND frame with `pop` bytes of tags is a unicast reply or advertisement. Broadcast replies and
+/// Whether an ARP or ND frame is a unicast reply or advertisement. Broadcast replies and
 /// multicast advertisements are announcements, which every end host may send.
-fn is_unicast_reply(frame: &[u8], pop: usize) -> bool {
+fn is_unicast_reply(TaggedBytes { bytes: frame, pop }: TaggedBytes<'_>) -> bool {
     let u16_at = |at: usize| frame.get(at..at + 2).map(|two| u16::from_be_bytes([two[0], two[1]]));
     let is_group = frame.first().is_none_or(|byte| byte & 1 != 0);
     let packet = HEADER_LEN + pop;

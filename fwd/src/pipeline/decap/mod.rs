@@ -17,7 +17,7 @@ use super::lanes::Lanes;
 use super::parse::{Admission, RxMeta, admit, admit_slow, classify_one, count_received};
 use super::scratch::{Action, Punted, Scratch};
 use crate::events::ProtocolEvent;
-use crate::frame::{Frame, Io};
+use crate::frame::{Frame, Io, TaggedBytes};
 use crate::image::{ClassEntry, Image, InterfaceImage};
 use crate::mac::Kernel;
 
@@ -30,18 +30,19 @@ pub(crate) use slow_path::{Received, Tunnelled, admit_inner, receive};
 #[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
 pub(super) fn classify<K: Kernel, F: Frame>(
     kernel: K,
-    (image, interface): (&Image, &InterfaceImage),
+    image: &Image,
+    interface: &InterfaceImage,
     frames: &mut [F],
     scratch: &mut Scratch,
     egress: &mut Egress<F>,
     ingress: &Ingress,
 ) -> Option<ClassEntry> {
-    let done = bulk::decap_burst(kernel, image, (ingress.interface, interface), frames, scratch);
+    let done = bulk::decap_burst(kernel, image, ingress.interface, interface, frames, scratch);
     let mut waiting = Lanes::all(frames.len()) - done;
     while let Some(index) = waiting.pop()
         && let Some(frame) = frames.get_mut(index)
     {
-        classify_other(image, interface, frame, scratch, index, (egress, ingress));
+        classify_other(image, interface, frame, scratch, index, egress, ingress);
     }
     count_received(interface, &scratch.rx_metas, frames.len(), &mut egress.counters);
     scratch.common_class(frames.len())
@@ -55,13 +56,14 @@ fn classify_other<F: Frame>(
     frame: &mut F,
     scratch: &mut Scratch,
     index: usize,
-    to: (&mut Egress<F>, &Ingress),
+    egress: &mut Egress<F>,
+    ingress: &Ingress,
 ) {
     let bytes = frame.bytes();
     if !frame.is_contiguous() {
         admit_slow(image, interface, frame, scratch, index);
     } else if !classify_one(interface, bytes, scratch, index) {
-        classify_slow(image, interface, frame, scratch, index, to);
+        classify_slow(image, interface, frame, scratch, index, egress, ingress);
     }
 }
 
@@ -73,7 +75,8 @@ fn classify_slow<F: Frame>(
     frame: &mut F,
     scratch: &mut Scratch,
     index: usize,
-    (egress, ingress): (&mut Egress<F>, &Ingress),
+    egress: &mut Egress<F>,
+    ingress: &Ingress,
 ) {
     match admit(image, interface, frame.bytes(), true) {
         Admission::Underlay { link, rx_meta } => {
@@ -84,7 +87,7 @@ fn classify_slow<F: Frame>(
             let mut received = receive(image, link, frame.bytes(), rx_meta.pop());
             if received == Received::Fragment {
                 let origin = ingress.origin(rx_meta);
-                received = egress.reassemble((image, link), frame, rx_meta.pop(), origin);
+                received = egress.reassemble(image, link, frame, rx_meta.pop(), origin);
                 rx_meta = rx_meta.with_wire_len(frame.pkt_len());
             }
             match received {
@@ -98,9 +101,9 @@ fn classify_slow<F: Frame>(
                 Received::Kernel(kernel, copied) => {
                     if let Some(reason) = copied {
                         let event = ProtocolEvent::Copied(reason);
-                        let from = (ingress.interface, ingress.now);
-                        let copy = (frame.bytes(), rx_meta.pop());
-                        if !egress.protocol.send_packet(event, link.id, copy, from) {
+                        let Ingress { interface: from, now, .. } = *ingress;
+                        let copy = TaggedBytes::of(frame, rx_meta.pop());
+                        if !egress.protocol.send_packet(event, link.id, copy, from, now) {
                             egress.counters.lost().snoops += 1;
                         }
                     }
@@ -130,14 +133,16 @@ pub(super) fn punt_packet<I: Io>(
     egress: &mut Egress<I::Frame>,
     io: &mut I,
     frame: I::Frame,
-    (reason, link, rx_meta): (PuntReason, UnderlayId, RxMeta),
+    reason: PuntReason,
+    link: UnderlayId,
+    rx_meta: RxMeta,
     origin: Origin,
 ) {
     let event = ProtocolEvent::Consumed(reason);
-    let from = (origin.interface, origin.now);
+    let packet = TaggedBytes::of(&frame, rx_meta.pop());
     // A fragment is not sent to the protocol thread: reassembly has already copied its payload.
     if reason == PuntReason::Fragment
-        || egress.protocol.send_packet(event, link, (frame.bytes(), rx_meta.pop()), from)
+        || egress.protocol.send_packet(event, link, packet, origin.interface, origin.now)
     {
         egress.counters.count_consumed(origin.port, reason);
         egress.discard(io, frame);

@@ -55,7 +55,8 @@ impl<const IS_V6: bool, const IS_GRE: bool> Outer<'_, IS_V6, IS_GRE> {
         self,
         kernel: K,
         sources: &Sources,
-        (frames, scratch): (&mut [F], &mut Scratch),
+        frames: &mut [F],
+        scratch: &mut Scratch,
         waiting: Lanes,
     ) -> Lanes {
         if waiting == Lanes::NONE || !sources.has_format(IS_V6, IS_GRE) {
@@ -72,7 +73,7 @@ impl<const IS_V6: bool, const IS_GRE: bool> Outer<'_, IS_V6, IS_GRE> {
                 #[inline(always)]
                 || self.check_headers(sources, scratch, count),
             );
-        let lanes = Self::find_senders(sources, scratch, (count, lanes), start + Self::OVERHEAD);
+        let lanes = Self::find_senders(sources, scratch, count, lanes, start + Self::OVERHEAD);
         if IS_GRE {
             return lanes;
         }
@@ -82,7 +83,8 @@ impl<const IS_V6: bool, const IS_GRE: bool> Outer<'_, IS_V6, IS_GRE> {
         }
         let correct = payloads::retain(
             kernel,
-            (frames, &scratch.lens),
+            frames,
+            &scratch.lens,
             summed,
             |frame| !frame.is_checksum_verified(),
             #[inline(always)]
@@ -224,7 +226,8 @@ impl<const IS_V6: bool, const IS_GRE: bool> Outer<'_, IS_V6, IS_GRE> {
     fn find_senders(
         sources: &Sources,
         scratch: &mut Scratch,
-        (count, lanes): (usize, Lanes),
+        count: usize,
+        lanes: Lanes,
         len: usize,
     ) -> Lanes {
         lanes.retain_among(

@@ -227,7 +227,8 @@ impl<F: Frame> Egress<F> {
     #[inline(never)]
     pub(super) fn reassemble(
         &mut self,
-        (image, link): (&Image, &LinkImage),
+        image: &Image,
+        link: &LinkImage,
         frame: &mut F,
         pop: usize,
         origin: Origin,

@@ -5,6 +5,7 @@
 //! tests check that the two agree.
 
 use std::net::IpAddr;
+use std::ops::Range;
 
 use bridge_model::catalog::reason::{DropReason, PuntReason};
 use bridge_model::types::{Fid, MacAddr, VlanId};
@@ -273,7 +274,7 @@ fn validate_vxlan(
     }
     let start = start + UDP_HEADER_LEN + VXLAN_HEADER_LEN;
     let end = start + inner.frame.len();
-    resolve_bridge(underlay, source.sender, &inner, packet.ecn, (start, end))
+    resolve_bridge(underlay, source.sender, &inner, packet.ecn, start..end)
 }
 
 /// Validates a GRE packet (rule U10). The IP payload begins at offset `start`.
@@ -293,7 +294,7 @@ fn validate_gre(
     if inner.mark != Mark::NONE && !from.is_host() {
         return Err(DropReason::VniUnknown);
     }
-    resolve_bridge(underlay, from, &inner, packet.ecn, (end - inner.frame.len(), end))
+    resolve_bridge(underlay, from, &inner, packet.ecn, end - inner.frame.len()..end)
 }
 
 /// Returns the peer at this address, if it is up and uses VXLAN on `port`, or GRE if `port` is 0.
@@ -317,7 +318,7 @@ fn resolve_bridge(
     from: Sender,
     inner: &Inner<'_>,
     ecn: u8,
-    (start, end): (usize, usize),
+    Range { start, end }: Range<usize>,
 ) -> Result<Tunnelled, DropReason> {
     let vni = underlay.vni(inner.vni).ok_or(DropReason::VniUnknown)?;
     if !vni.is_up() {

@@ -9,7 +9,7 @@ use crate::frame::{BURST, Frame, FrameBurst, Io};
 use crate::image::BridgePortImage;
 use crate::pipeline::lanes::{Lanes, all_equal};
 use crate::pipeline::parse::RxMeta;
-use crate::pipeline::rewrite::retag;
+use crate::pipeline::rewrite::{TagChange, retag};
 use crate::pipeline::scratch::Scratch;
 
 impl<F: Frame> Egress<F> {
@@ -135,11 +135,11 @@ pub(in crate::pipeline) fn retag_burst<F: Frame>(
 ) -> Lanes {
     // One loop per common tag change, so that offsets are constants.
     match (rx_metas[0].pop(), to.push.count()) {
-        (0, 0) => retag_each(frames, (0, 0), rx_metas, to, tx_metas),
-        (0, 1) => retag_each(frames, (0, 1), rx_metas, to, tx_metas),
-        (4, 0) => retag_each(frames, (4, 0), rx_metas, to, tx_metas),
-        (4, 1) => retag_each(frames, (4, 1), rx_metas, to, tx_metas),
-        change => retag_each(frames, change, rx_metas, to, tx_metas),
+        (0, 0) => retag_each(frames, TagChange { pop: 0, tags: 0 }, rx_metas, to, tx_metas),
+        (0, 1) => retag_each(frames, TagChange { pop: 0, tags: 1 }, rx_metas, to, tx_metas),
+        (4, 0) => retag_each(frames, TagChange { pop: 4, tags: 0 }, rx_metas, to, tx_metas),
+        (4, 1) => retag_each(frames, TagChange { pop: 4, tags: 1 }, rx_metas, to, tx_metas),
+        (pop, tags) => retag_each(frames, TagChange { pop, tags }, rx_metas, to, tx_metas),
     }
 }
 
@@ -147,7 +147,7 @@ pub(in crate::pipeline) fn retag_burst<F: Frame>(
 #[expect(clippy::inline_always, reason = "compiled for each change")]
 fn retag_each<F: Frame>(
     frames: &mut [F],
-    change: (usize, usize),
+    change: TagChange,
     rx_metas: &[RxMeta; BURST],
     to: BridgePortImage,
     tx_metas: &mut [TxMeta],

@@ -106,6 +106,12 @@ pub(super) struct Outgoing<'i> {
     pub(super) delivery: Delivery,
 }
 
+/// What flooding needs of the installed image: its flood lists, and this worker's buckets for its storm limits.
+pub(super) struct Flooding<'i> {
+    pub(super) image: &'i Image,
+    pub(super) storm: &'i mut StormBuckets,
+}
+
 /// The reason why a frame is sent to its egress port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Delivery {
@@ -157,7 +163,8 @@ impl<F: Frame> Egress<F> {
         protocol: ProtocolSender,
         samples: Producer<DropSample>,
         deadline: ForwardingDeadline,
-        (isa, ticks_per_second): (Isa, u64),
+        isa: Isa,
+        ticks_per_second: u64,
     ) -> Self {
         let tx_buffer =
             |_| TxBuffer { priority: Queue::new(), data: Queue::new(), is_listed: false };
@@ -316,7 +323,8 @@ impl<F: Frame> Egress<F> {
         &mut self,
         io: &mut I,
         frame: F,
-        (to, vid): (&BridgePortImage, u16),
+        to: &BridgePortImage,
+        vid: u16,
         now: u64,
     ) {
         let (interface, port) = (to.interface(), to.port());
@@ -344,15 +352,15 @@ impl<F: Frame> Egress<F> {
     pub(super) fn flood<I: Io<Frame = F>>(
         &mut self,
         io: &mut I,
-        (image, storm): (&Image, &mut StormBuckets),
+        flooding: Flooding<'_>,
         frame: F,
         parsed: &Parsed,
         ingress: &Ingress,
     ) {
-        if image.has_flood_extras {
-            self.flood_to_list::<I, true>(io, (image, storm), frame, parsed, ingress);
+        if flooding.image.has_flood_extras {
+            self.flood_to_list::<I, true>(io, flooding, frame, parsed, ingress);
         } else {
-            self.flood_to_list::<I, false>(io, (image, storm), frame, parsed, ingress);
+            self.flood_to_list::<I, false>(io, flooding, frame, parsed, ingress);
         }
     }
 
@@ -361,17 +369,19 @@ impl<F: Frame> Egress<F> {
     fn flood_to_list<I: Io<Frame = F>, const EXTRAS: bool>(
         &mut self,
         io: &mut I,
-        (image, storm): (&Image, &mut StormBuckets),
+        Flooding { image, storm }: Flooding<'_>,
         frame: F,
         parsed: &Parsed,
         ingress: &Ingress,
     ) {
         let rx_meta = parsed.rx_meta;
-        let kind = (StormDirection::Out, parsed.storm_kind());
+        let kind = parsed.storm_kind();
         let len = frame.pkt_len().saturating_sub(rx_meta.pop());
         let mut refusal = |counters: &mut CounterWriter, to: &BridgePortImage| {
             let (limits, vid) = (image.storm_out(to), to.vid());
-            if limits != 0 && !storm.admit(&image.storms, limits, kind, vid, ingress.now) {
+            if limits != 0
+                && !storm.admit(&image.storms, limits, StormDirection::Out, kind, vid, ingress.now)
+            {
                 counters.count_storm_drops(StormDirection::Out, to.vid_counter(), 1);
                 return Some(DropReason::StormEgress);
             }
@@ -379,14 +389,15 @@ impl<F: Frame> Egress<F> {
                 .then_some(DropReason::RateLimitEgress)
         };
         if EXTRAS {
-            self.flood_extras(io, (image, ingress), &frame, parsed);
+            self.flood_extras(io, image, ingress, &frame, parsed);
         }
         if let Some(period) = image.live.takeover_monitor.period() {
-            let time = (ingress.now, period);
             super::failover::record_flood(
                 &image.live.takeover_monitor,
-                (frame.bytes(), parsed),
-                time,
+                frame.bytes(),
+                parsed,
+                ingress.now,
+                period,
             );
         }
         let class = &parsed.class;

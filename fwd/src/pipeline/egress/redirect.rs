@@ -71,7 +71,8 @@ impl<F: Frame> Egress<F> {
     pub(super) fn flood_extras<I: Io<Frame = F>>(
         &mut self,
         io: &mut I,
-        (image, ingress): (&Image, &Ingress),
+        image: &Image,
+        ingress: &Ingress,
         frame: &F,
         parsed: &Parsed,
     ) {
@@ -100,9 +101,11 @@ impl<F: Frame> Egress<F> {
     pub(in crate::pipeline) fn redirect_or_drop<I: Io<Frame = F>>(
         &mut self,
         io: &mut I,
-        (image, ingress): (&Image, &Ingress),
+        image: &Image,
+        ingress: &Ingress,
         frame: F,
-        (reason, parsed): (DropReason, &Parsed),
+        reason: DropReason,
+        parsed: &Parsed,
     ) {
         let rx_meta = parsed.rx_meta;
         if let Some(to) = redirect_target(image, reason, parsed) {
@@ -120,7 +123,7 @@ impl<F: Frame> Egress<F> {
             return self.forward_to_tunnel(io, frame, &out);
         }
         if image.has_switchover {
-            self.report_switchover_drop(image, &frame, (reason, parsed), ingress.interface);
+            self.report_switchover_drop(image, &frame, reason, parsed, ingress.interface);
         }
         let origin = ingress.origin(rx_meta);
         if reason == DropReason::VlanUnknown {

@@ -75,9 +75,11 @@ impl<F: Frame> Egress<F> {
     /// Counts a frame handed over by another worker that could not be sent.
     pub(in crate::pipeline) fn count_handover_drop(
         &mut self,
-        (frame, tx_meta): (&F, TxMeta),
+        frame: &F,
+        tx_meta: TxMeta,
         reason: DropReason,
-        (interface, now): (InterfaceId, u64),
+        interface: InterfaceId,
+        now: u64,
     ) {
         self.counters.count_taken_over(1);
         self.count_drop(frame, reason, Origin { interface, port: tx_meta.port(), now });

@@ -13,7 +13,7 @@ use super::headers::{Route, clamp_inner_mss, pad};
 use super::udp_checksum;
 use crate::checksum::sum;
 use crate::counters::{PortSlot, TxMeta};
-use crate::frame::{BURST, Frame};
+use crate::frame::{BURST, Frame, TaggedBytes};
 use crate::image::{BridgePortImage, Format, Image, PathImage, PeerImage};
 use crate::isa::prefetch_header_room;
 use crate::mac::Kernel;
@@ -43,7 +43,7 @@ pub(in crate::pipeline) fn encap_burst<K: Kernel, F: Frame>(
         scratch,
         lanes,
         #[inline(always)]
-        |scratch, index, (bytes, pop)| {
+        |scratch, index, TaggedBytes { bytes, pop }| {
             scratch.lens[index] = bytes.len().wrapping_sub(pop) as u64;
             prefetch_header_room(bytes);
         },
@@ -63,7 +63,7 @@ pub(in crate::pipeline) fn encap_burst<K: Kernel, F: Frame>(
         fill(&mut scratch.needs_checksum, count, route.path.udp_checksum);
         lanes
     } else {
-        find_routes(peers, scratch, &mut paths, (lanes, count))
+        find_routes(peers, scratch, &mut paths, lanes, count)
     };
     let mut ready = Lanes::NONE;
     while let Some(first) = waiting.first() {
@@ -77,7 +77,7 @@ pub(in crate::pipeline) fn encap_burst<K: Kernel, F: Frame>(
                 )
             },
         );
-        store_tx_metas(scratch, format, (done, count));
+        store_tx_metas(scratch, format, done, count);
         if scratch.bridge_port(first).image().push.clamps() {
             clamp_each(image, format, frames, scratch, done);
         }
@@ -127,7 +127,8 @@ fn find_routes<'p>(
     peers: &'p [PeerImage],
     scratch: &mut Scratch,
     paths: &mut Paths<'p>,
-    (lanes, count): (Lanes, usize),
+    lanes: Lanes,
+    count: usize,
 ) -> Lanes {
     lanes.retain_with(
         &mut paths[..count.min(BURST)],
@@ -165,7 +166,8 @@ fn encap_as<F: Frame>(
             Route { path, interface, next_hop, flow }.push_headers(
                 format,
                 frame,
-                (pop, len),
+                pop,
+                len,
                 #[inline(always)]
                 || {
                     let (_, vni) = scratch.bridge_port(index).image().as_tunnel();
@@ -178,7 +180,7 @@ fn encap_as<F: Frame>(
 
 /// Stores the TX metadata of encapsulated frames, in vector code if they are the whole burst.
 #[inline(always)]
-fn store_tx_metas(scratch: &mut Scratch, format: Format, (lanes, count): (Lanes, usize)) {
+fn store_tx_metas(scratch: &mut Scratch, format: Format, lanes: Lanes, count: usize) {
     let header_len = format.header_len() as u64;
     let mut store = |index: usize| {
         let len = (scratch.lens[index].wrapping_add(header_len) & 0xffff) as u16;
@@ -223,7 +225,8 @@ fn checksum_each<K: Kernel, F: Frame>(
     );
     payloads::retain(
         kernel,
-        (frames, &scratch.lens),
+        frames,
+        &scratch.lens,
         lanes,
         |_| true,
         #[inline(always)]

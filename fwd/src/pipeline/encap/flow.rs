@@ -9,7 +9,7 @@ use wire::inner::{self, FlowHash, InnerIp, PROTOCOL_TCP, protocol_bits};
 use wire::ip::PROTOCOL_UDP;
 
 use super::headers::padded_len;
-use crate::frame::Frame;
+use crate::frame::{Frame, TaggedBytes};
 use crate::mac::Kernel;
 use crate::pipeline::lanes::Lanes;
 use crate::pipeline::scratch::Scratch;
@@ -133,7 +133,7 @@ impl Flow {
 }
 
 /// Stores the flow of each frame among `lanes`, which must all pop the same tags. After each store, `visit` gets the
-/// lane, the frame's bytes and the number of them to pop.
+/// lane and the frame.
 ///
 /// Every frame is first hashed as IPv4, and the others are then hashed again. With IPv4 and IPv6 interleaved, a branch
 /// on the type would be mispredicted for every second frame.
@@ -143,16 +143,16 @@ pub(in crate::pipeline) fn hash_flows<K: Kernel, F: Frame>(
     frames: &mut [F],
     scratch: &mut Scratch,
     lanes: Lanes,
-    visit: impl Fn(&mut Scratch, usize, (&[u8], usize)),
+    visit: impl Fn(&mut Scratch, usize, TaggedBytes<'_>),
 ) {
     let Some(first) = lanes.first() else { return };
     kernel.outlined(
         #[inline(always)]
         // Constant offsets leave the registers to the hash.
         || match scratch.rx_metas[first].pop() {
-            0 => hash_as_ipv4(frames, scratch, (lanes, 0), &visit),
-            TAG_LEN => hash_as_ipv4(frames, scratch, (lanes, TAG_LEN), &visit),
-            _ => hash_as_ipv4(frames, scratch, (lanes, MAX_TAGS * TAG_LEN), &visit),
+            0 => hash_as_ipv4(frames, scratch, lanes, 0, &visit),
+            TAG_LEN => hash_as_ipv4(frames, scratch, lanes, TAG_LEN, &visit),
+            _ => hash_as_ipv4(frames, scratch, lanes, MAX_TAGS * TAG_LEN, &visit),
         },
     );
     let others = lanes & Lanes::select(frames.len(), |index| !scratch.flows[index].is_plain_ipv4());
@@ -166,7 +166,7 @@ pub(in crate::pipeline) fn hash_flows<K: Kernel, F: Frame>(
             for index in others.indices() {
                 if let Some(frame) = frames.get(index) {
                     scratch.flows[index] = Flow::of_other(frame.bytes(), pop);
-                    visit(scratch, index, (frame.bytes(), pop));
+                    visit(scratch, index, TaggedBytes::of(frame, pop));
                 }
             }
         },
@@ -177,8 +177,9 @@ pub(in crate::pipeline) fn hash_flows<K: Kernel, F: Frame>(
 fn hash_as_ipv4<F: Frame>(
     frames: &mut [F],
     scratch: &mut Scratch,
-    (lanes, pop): (Lanes, usize),
-    visit: &impl Fn(&mut Scratch, usize, (&[u8], usize)),
+    lanes: Lanes,
+    pop: usize,
+    visit: &impl Fn(&mut Scratch, usize, TaggedBytes<'_>),
 ) {
     lanes.retain_with(
         frames,
@@ -186,7 +187,7 @@ fn hash_as_ipv4<F: Frame>(
         |index, frame| {
             let bytes = frame.bytes();
             scratch.flows[index] = Flow::assuming_ipv4(bytes, pop).unwrap_or_default();
-            visit(scratch, index, (bytes, pop));
+            visit(scratch, index, TaggedBytes { bytes, pop });
             true
         },
     );

@@ -79,13 +79,14 @@ impl<'i> Fragmenter<'i> {
         &self,
         image: &Image,
         frame: &mut F,
-        (fid, mark): (Fid, Mark),
+        fid: Fid,
+        mark: Mark,
         to: &BridgePortImage,
     ) -> Result<InterfaceId, DropReason> {
         let route = Route::find(self.peer, flow_of(frame, self.pop), 0)?;
         let clamp = clamp_mtu(image, fid, to);
         // A device cannot offload the checksum of a fragmented datagram.
-        let is_done = route.encapsulate(frame, self.pop, (self.vni, mark), clamp, compute_scalar);
+        let is_done = route.encapsulate(frame, self.pop, self.vni, mark, clamp, compute_scalar);
         is_done.then_some(route.interface).ok_or(DropReason::NoBuffer)
     }
 
@@ -122,7 +123,7 @@ impl<F: Frame> Egress<F> {
     ) {
         let now = out.ingress.now;
         let mut copies = FrameBurst::new();
-        match self.make_fragments(io, (&mut frame, &mut copies), fragmenter, out) {
+        match self.make_fragments(io, &mut frame, &mut copies, fragmenter, out) {
             Ok(interface) => {
                 self.counters.count_copies(copies.len() as u64);
                 for fragment in copies.drain(..).chain([frame]) {
@@ -140,7 +141,8 @@ impl<F: Frame> Egress<F> {
     fn make_fragments<I: Io<Frame = F>>(
         &mut self,
         io: &mut I,
-        (frame, copies): (&mut F, &mut FrameBurst<F>),
+        frame: &mut F,
+        copies: &mut FrameBurst<F>,
         fragmenter: &Fragmenter<'_>,
         out: &Outgoing<'_>,
     ) -> Result<InterfaceId, DropReason> {
@@ -149,7 +151,7 @@ impl<F: Frame> Egress<F> {
             return Err(DropReason::FragmentLimit);
         }
         let interface =
-            fragmenter.encapsulate(out.image, frame, (out.class.word.fid(), out.mark()), out.to)?;
+            fragmenter.encapsulate(out.image, frame, out.class.word.fid(), out.mark(), out.to)?;
         let identification = fragmenter.peer.state.take_identification();
         for part in fragmenter.parts() {
             let kept = if part.is_last {

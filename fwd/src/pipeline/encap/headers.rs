@@ -72,7 +72,8 @@ impl<'p> Route<'p> {
         &self,
         frame: &mut F,
         pop: usize,
-        key: (u32, Mark),
+        vni: u32,
+        mark: Mark,
         clamp: Option<u16>,
         put_checksum: impl FnOnce(&mut F, Format),
     ) -> bool {
@@ -80,7 +81,7 @@ impl<'p> Route<'p> {
         let (format, len) = (self.path.format, frame.pkt_len() - pop);
         let is_done = format.specialise(
             #[inline(always)]
-            |format| self.push_headers(format, frame, (pop, len), || key),
+            |format| self.push_headers(format, frame, pop, len, || (vni, mark)),
         );
         if !is_done {
             return false;
@@ -104,7 +105,8 @@ impl<'p> Route<'p> {
         &self,
         format: Format,
         frame: &mut F,
-        (pop, len): (usize, usize),
+        pop: usize,
+        len: usize,
         key: impl FnOnce() -> (u32, Mark),
     ) -> bool {
         let end = format.header_len();

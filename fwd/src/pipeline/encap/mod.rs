@@ -8,13 +8,13 @@ mod mss_clamp;
 mod udp_checksum;
 
 use bridge_model::catalog::reason::DropReason;
-use bridge_model::types::{Fid, InterfaceId};
+use bridge_model::types::{BridgePortRef, Fid, InterfaceId};
 use wire::tunnel::Mark;
 
 use super::egress::{Delivery, Egress, Origin, Outgoing};
 use crate::checksum::sum;
 use crate::counters::PortSlot;
-use crate::frame::{Frame, Io};
+use crate::frame::{Frame, Io, TaggedBytes};
 use crate::image::{BridgePortImage, Image};
 use crate::mac::{Burst, Kernel};
 
@@ -36,14 +36,15 @@ pub(crate) fn encap_for_peer<F: Frame>(
     image: &Image,
     frame: &mut F,
     pop: usize,
-    (fid, mark): (Fid, Mark),
+    fid: Fid,
+    mark: Mark,
     to: &BridgePortImage,
 ) -> Result<InterfaceId, DropReason> {
     let (peer, vni) = image.peer(to).ok_or(DropReason::NoDestination)?;
     pad(frame, pop);
     let route = Route::find(peer, flow_of(frame, pop), frame.pkt_len() - pop)?;
     let clamp = clamp_mtu(image, fid, to);
-    let is_done = route.encapsulate(frame, pop, (vni, mark), clamp, udp_checksum::compute_scalar);
+    let is_done = route.encapsulate(frame, pop, vni, mark, clamp, udp_checksum::compute_scalar);
     is_done.then_some(route.interface).ok_or(DropReason::NoBuffer)
 }
 
@@ -188,7 +189,8 @@ impl<F: Frame> Egress<F> {
         out: &mut Outgoing<'_>,
     ) {
         let Outgoing { image, rx_meta, class, to, ingress, .. } = *out;
-        let (key, clamp) = ((to.as_tunnel().1, out.mark()), clamp_mtu(image, class.word.fid(), to));
+        let (vni, mark) = (to.as_tunnel().1, out.mark());
+        let clamp = clamp_mtu(image, class.word.fid(), to);
         let put_checksum = |frame: &mut F, format| {
             if self.offloads(io, to.port(), route.interface) {
                 return udp_checksum::offload(frame, format);
@@ -197,7 +199,7 @@ impl<F: Frame> Egress<F> {
                 *out.payload_sum.get_or_insert_with(|| self.isa.run(SumJob(inner)))
             });
         };
-        if route.encapsulate(&mut frame, rx_meta.pop(), key, clamp, put_checksum) {
+        if route.encapsulate(&mut frame, rx_meta.pop(), vni, mark, clamp, put_checksum) {
             self.queue_for(io, frame, to, route.interface, ingress.now);
         } else {
             self.drop(io, frame, DropReason::NoBuffer, ingress.origin(rx_meta));
@@ -232,7 +234,8 @@ impl<F: Frame> Egress<F> {
             return;
         }
         let word = out.class.word;
-        let part = (frame.bytes(), out.rx_meta.pop());
-        self.protocol.send_too_big(mtu, (word.fid(), word.bridge_port()), part, out.ingress.now);
+        let from = BridgePortRef::new(word.fid(), word.bridge_port());
+        let frame = TaggedBytes::of(frame, out.rx_meta.pop());
+        self.protocol.send_too_big(mtu, from, frame, out.ingress.now);
     }
 }

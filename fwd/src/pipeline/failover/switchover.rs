@@ -4,20 +4,18 @@
 //! This code runs only on the drop and flood paths, and only during a switchover.
 
 use bridge_model::catalog::reason::DropReason;
-use bridge_model::types::{BridgePortId, Fid, InterfaceId};
+use bridge_model::types::{BridgePortRef, InterfaceId};
 use wire::tunnel::Mark;
 
 use crate::events::{Copies, FrameOutcome};
-use crate::frame::{Frame, Io};
+use crate::frame::{Frame, Io, TaggedBytes};
 use crate::image::{BridgePortImage, ClassEntry, ClassWord, Image, PeerImage};
 use crate::mac::Scalar;
-use crate::pipeline::egress::{Delivery, Egress, Ingress, Origin, Outgoing};
+use crate::pipeline::egress::{Delivery, Egress, Flooding, Ingress, Origin, Outgoing};
 use crate::pipeline::lookup::{Destination, destination};
 use crate::pipeline::parse::{Parsed, RxMeta};
 use crate::pipeline::{NO_INTERFACE, Worker};
 use crate::publication::Installed;
-
-const NO_BRIDGE_PORT: (Fid, BridgePortId) = (Fid(0), BridgePortId(0));
 
 impl<F: Frame> Egress<F> {
     /// Copies a frame that is about to be dropped to the protocol thread.
@@ -26,14 +24,18 @@ impl<F: Frame> Egress<F> {
         &mut self,
         image: &Image,
         frame: &F,
-        (reason, parsed): (DropReason, &Parsed),
+        reason: DropReason,
+        parsed: &Parsed,
         interface: InterfaceId,
     ) {
-        let bytes = frame.bytes();
         match reason {
             DropReason::TrunkStandby => {
-                let seen = (FrameOutcome::Standby(interface), image.epoch());
-                self.protocol.send_switchover_copy(seen, NO_BRIDGE_PORT, (bytes, 0));
+                self.protocol.send_switchover_copy(
+                    FrameOutcome::Standby(interface),
+                    image.epoch(),
+                    BridgePortRef::NONE,
+                    TaggedBytes::of(frame, 0),
+                );
             }
             DropReason::SplitHorizon if !parsed.is_group() => {
                 let fid = parsed.class.word.fid();
@@ -41,14 +43,11 @@ impl<F: Frame> Egress<F> {
                 if let Some(hit) = hit.filter(|_| image.fid(fid).in_switchover) {
                     let is_flooded = parsed.class.mark.is_flooded();
                     let copies = if is_flooded { Copies::Elsewhere } else { Copies::OnlyHere };
-                    let (seen, bridge_port) = (
-                        (FrameOutcome::RemoteSegment(copies), image.epoch()),
-                        (fid, hit.bridge_port()),
-                    );
                     self.protocol.send_switchover_copy(
-                        seen,
-                        bridge_port,
-                        (bytes, parsed.rx_meta.pop()),
+                        FrameOutcome::RemoteSegment(copies),
+                        image.epoch(),
+                        BridgePortRef::new(fid, hit.bridge_port()),
+                        TaggedBytes::of(frame, parsed.rx_meta.pop()),
                     );
                 }
             }
@@ -65,7 +64,7 @@ impl<F: Frame> Egress<F> {
         parsed: &Parsed,
     ) {
         let word = parsed.class.word;
-        let bridge_port = (word.fid(), word.bridge_port());
+        let bridge_port = BridgePortRef::new(word.fid(), word.bridge_port());
         let tunnel = image
             .bridge_port(parsed.class.bridge_ports, word.bridge_port())
             .filter(|by| !by.is_local());
@@ -74,11 +73,11 @@ impl<F: Frame> Egress<F> {
             && !parsed.class.mark.is_flooded()
             && !parsed.is_group();
         let copies = if is_alone { Copies::OnlyHere } else { Copies::Elsewhere };
-        let seen = (FrameOutcome::Flooded(copies), image.epoch());
         self.protocol.send_switchover_copy(
-            seen,
+            FrameOutcome::Flooded(copies),
+            image.epoch(),
             bridge_port,
-            (frame.bytes(), parsed.rx_meta.pop()),
+            TaggedBytes::of(frame, parsed.rx_meta.pop()),
         );
     }
 }
@@ -90,7 +89,7 @@ impl<F: Frame> Worker<F> {
     pub fn relay<I: Io<Frame = F>>(
         &mut self,
         io: &mut I,
-        (fid, from): (Fid, BridgePortId),
+        BridgePortRef { fid, id: from }: BridgePortRef,
         mark: Mark,
         frame: F,
     ) {
@@ -110,18 +109,18 @@ impl<F: Frame> Worker<F> {
             .map_or_else(Default::default, BridgePortImage::port);
         let ingress = Ingress { interface: NO_INTERFACE, ports: [port; 2], now: self.now };
         let origin = Origin { interface: NO_INTERFACE, port, now: self.now };
-        let keys = (image.mac.hash(fid, parsed.src), image.mac.hash(fid, parsed.dst));
+        let (src_key, dst_key) = (image.mac.hash(fid, parsed.src), image.mac.hash(fid, parsed.dst));
         // Enforce the static-only policy here, because the frame was copied on a standby trunk before its source was
         // checked. Any entry on a static-only bridge port is static.
         if image.policy(bridge_ports, from).static_macs_only
-            && image.mac.find(Scalar, keys.0).is_none_or(|hit| hit.bridge_port() != from)
+            && image.mac.find(Scalar, src_key).is_none_or(|hit| hit.bridge_port() != from)
         {
             return self.egress.drop(io, frame, DropReason::SourceNotStatic, origin);
         }
         if parsed.is_group() {
-            return self.egress.flood(io, (image, storm), frame, &parsed, &ingress);
+            return self.egress.flood(io, Flooding { image, storm }, frame, &parsed, &ingress);
         }
-        let to = destination(Scalar, image, &class, keys);
+        let to = destination(Scalar, image, &class, src_key, dst_key);
         let reason = match to {
             Destination::BridgePort(index) => {
                 let to = image.bridge_ports.get(index).unwrap_or(&BridgePortImage::UNUSED);

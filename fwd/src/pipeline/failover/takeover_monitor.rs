@@ -4,6 +4,7 @@ use std::num::NonZeroU64;
 
 use bridge_model::switchover::Side;
 
+use crate::frame::TaggedBytes;
 use crate::pipeline::parse::Parsed;
 use crate::pipeline::scratch::{Action, Scratch};
 use crate::takeover_monitor::TakeoverMonitor;
@@ -39,9 +40,11 @@ pub(in crate::pipeline) fn sample_unicast(
 #[inline(never)]
 pub(in crate::pipeline) fn record_flood(
     monitor: &TakeoverMonitor,
-    (frame, parsed): (&[u8], &Parsed),
-    (now, period): (u64, NonZeroU64),
+    frame: &[u8],
+    parsed: &Parsed,
+    now: u64,
+    period: NonZeroU64,
 ) {
-    let source = (parsed.class.word.fid(), side(parsed));
-    monitor.record_flood(source, (frame, parsed.rx_meta.pop()), now / period);
+    let frame = TaggedBytes { bytes: frame, pop: parsed.rx_meta.pop() };
+    monitor.record_flood(parsed.class.word.fid(), side(parsed), frame, now / period);
 }

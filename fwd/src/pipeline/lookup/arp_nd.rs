@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use bridge_model::catalog::reason::PuntReason;
 use bridge_model::suppression::Handling;
-use bridge_model::types::MacAddr;
+use bridge_model::types::{BridgePortRef, MacAddr};
 use wire::checksum::Sum;
 use wire::ethernet::{ADDRESSES_LEN, HEADER_LEN, MIN_FRAME_LEN};
 use wire::ip::{ETHER_TYPE_IPV6, IPV6_HEADER_LEN, PROTOCOL_ICMPV6, Packet, is_host_address};
@@ -16,7 +16,7 @@ use wire::neighbor::{
     ROUTER_ADVERTISEMENT, multicast_mac, solicited_node,
 };
 
-use crate::frame::Frame;
+use crate::frame::{Frame, TaggedBytes};
 use crate::image::{ClassEntry, Image};
 use crate::mac::Kernel;
 use crate::neighbors::{Neighbor, NeighborMatch};
@@ -58,7 +58,8 @@ pub(super) fn suppress<K: Kernel, F: Frame>(
     kernel: K,
     image: &Image,
     frame: &mut F,
-    (scratch, index): (&mut Scratch, usize),
+    scratch: &mut Scratch,
+    index: usize,
     egress: &mut Egress<F>,
     ingress: &Ingress,
 ) {
@@ -69,8 +70,8 @@ pub(super) fn suppress<K: Kernel, F: Frame>(
     if !is_forwarded {
         return;
     }
-    let bridge_port = (parsed.class.word.fid(), parsed.class.word.bridge_port());
-    if !image.fid(bridge_port.0).suppresses {
+    let bridge_port = BridgePortRef::new(parsed.class.word.fid(), parsed.class.word.bridge_port());
+    if !image.fid(bridge_port.fid).suppresses {
         return;
     }
     // A decapsulated request has already passed suppression on its ingress host.
@@ -83,12 +84,13 @@ pub(super) fn suppress<K: Kernel, F: Frame>(
         Some((_, NeighborMatch { ticket: None, .. })) => Handling::Repeated,
         Some(_) => Handling::Answered,
     };
-    let arrival = (ingress.interface, ingress.now);
     egress.protocol.send_neighbor_copy(
-        (handling, parsed.class.mark),
+        handling,
+        parsed.class.mark,
         bridge_port,
-        (frame.bytes(), pop),
-        arrival,
+        TaggedBytes::of(frame, pop),
+        ingress.interface,
+        ingress.now,
     );
     if let Some((request, NeighborMatch { neighbor, ticket: Some(ticket) })) = known
         && request.write_reply(frame, pop, parsed.src, neighbor)
@@ -97,7 +99,7 @@ pub(super) fn suppress<K: Kernel, F: Frame>(
         let port = ingress.origin(parsed.rx_meta).port;
         egress.counters.count_consumed(port, PuntReason::NeighborSuppressed);
         egress.counters.count_originated();
-        scratch.actions[index] = Action::send(parsed.class.bridge_ports.index(bridge_port.1));
+        scratch.actions[index] = Action::send(parsed.class.bridge_ports.index(bridge_port.id));
         // Clear the class, so that an oversized reply triggers no MTU notification.
         scratch.classes.set(index, ClassEntry::NONE.wide().0);
     }

@@ -22,7 +22,8 @@ use crate::pipeline::scratch::{Action, Scratch};
 pub(in crate::pipeline) fn load_age_clocks(
     image: &Image,
     scratch: &mut Scratch,
-    (class, count): (Option<&ClassEntry>, usize),
+    class: Option<&ClassEntry>,
+    count: usize,
     counters: Option<&CounterWriter>,
 ) {
     let Some(class) = class else {
@@ -61,9 +62,11 @@ fn for_each_frame(count: usize, mut step: impl FnMut(usize)) {
 pub(in crate::pipeline) fn lookup_burst<'i, K: Kernel, I: Io>(
     kernel: K,
     io: &mut I,
-    (image, interface): (&'i Image, &InterfaceImage),
+    image: &'i Image,
+    interface: &InterfaceImage,
     scratch: &mut Scratch,
-    (class, count): (Option<&ClassEntry>, usize),
+    class: Option<&ClassEntry>,
+    count: usize,
 ) -> Option<(usize, &'i BridgePortImage)> {
     let resolve = |to| match to {
         Destination::BridgePort(index) => Some((index, image.bridge_ports.get(index)?)),
@@ -93,18 +96,22 @@ fn lookup_one<K: Kernel>(
     parsed: &Parsed,
 ) -> Option<Destination> {
     let (fid, bridge_port) = (parsed.class.word.fid(), parsed.class.word.bridge_port());
-    let keys = (image.mac.hash(fid, parsed.src), image.mac.hash(fid, parsed.dst));
-    image.mac.homes().of(keys.1).prefetch();
-    let needs_update = match image.mac.find(kernel, keys.0) {
+    let (src_key, dst_key) = (image.mac.hash(fid, parsed.src), image.mac.hash(fid, parsed.dst));
+    image.mac.homes().of(dst_key).prefetch();
+    let needs_update = match image.mac.find(kernel, src_key) {
         Some(hit) if hit.bridge_port() == bridge_port => {
-            hit.is_stale(image.ages.epoch(fid, keys.0))
+            hit.is_stale(image.ages.epoch(fid, src_key))
         }
         hit => !matches!(
             check_source(image, interface, parsed, hit.as_ref()),
             Source::Same | Source::Limited | Source::LearningOff
         ),
     };
-    if needs_update { None } else { Some(destination(kernel, image, &parsed.class, keys)) }
+    if needs_update {
+        None
+    } else {
+        Some(destination(kernel, image, &parsed.class, src_key, dst_key))
+    }
 }
 
 /// Returns the `undecided` frames that may be sent to the bridge port that the bulk lookup found, and stores their

@@ -39,7 +39,8 @@ pub(crate) fn destination<K: Kernel>(
     kernel: K,
     image: &Image,
     class: &ClassEntry,
-    (source, destination): (Hashed, Hashed),
+    source: Hashed,
+    destination: Hashed,
 ) -> Destination {
     // A frame addressed to its own source is a hairpin, whether or not the MAC is learned.
     if destination == source {
@@ -172,7 +173,8 @@ impl LearnSender {
     #[inline]
     fn report_new(
         &mut self,
-        (fid, bridge_port): (Fid, BridgePortId),
+        fid: Fid,
+        bridge_port: BridgePortId,
         mac: u64,
         iteration: u32,
         counters: &mut CounterWriter,
@@ -229,7 +231,7 @@ impl LearnSender {
                 None
             }
             (Source::New, _) => {
-                self.report_new((fid, bridge_port), mac, image.live.iteration(), counters);
+                self.report_new(fid, bridge_port, mac, image.live.iteration(), counters);
                 None
             }
             (

@@ -51,7 +51,8 @@ impl<'s, F: Frame> SlowLookup<'s, F> {
         kernel: K,
         frames: &mut [F],
         scratch: &mut Scratch,
-        (undecided, mut known): (Lanes, Lanes),
+        undecided: Lanes,
+        mut known: Lanes,
         requests: Lanes,
     ) -> Lanes {
         let mut waiting = undecided - known;
@@ -66,7 +67,7 @@ impl<'s, F: Frame> SlowLookup<'s, F> {
             } else if requests.contains(index)
                 && let Some(frame) = frames.get_mut(index)
             {
-                suppress(kernel, self.image, frame, (scratch, index), self.egress, self.ingress);
+                suppress(kernel, self.image, frame, scratch, index, self.egress, self.ingress);
             }
         }
         known
@@ -77,8 +78,9 @@ impl<'s, F: Frame> SlowLookup<'s, F> {
     #[inline(always)]
     fn lookup<K: Kernel>(&mut self, kernel: K, scratch: &Scratch, index: usize) -> Action {
         let destination = if scratch.destination_macs[index] & GROUP == 0 {
-            let keys = (scratch.keys[SOURCE][index], scratch.keys[DESTINATION][index]);
-            super::destination(kernel, self.image, &scratch.class(index).entry(), keys)
+            let (src_key, dst_key) =
+                (scratch.keys[SOURCE][index], scratch.keys[DESTINATION][index]);
+            super::destination(kernel, self.image, &scratch.class(index).entry(), src_key, dst_key)
         } else {
             Destination::Unknown
         };
@@ -191,9 +193,15 @@ impl<'s, F: Frame> SlowLookup<'s, F> {
             self.interface.storm(parsed.rx_meta.tagged())
         };
         let (kind, class) = (parsed.storm_kind(), &parsed.class);
-        let route = (StormDirection::In, kind);
         if limits == 0
-            || self.storm.admit(&self.image.storms, limits, route, class.vid(), self.ingress.now)
+            || self.storm.admit(
+                &self.image.storms,
+                limits,
+                StormDirection::In,
+                kind,
+                class.vid(),
+                self.ingress.now,
+            )
         {
             return None;
         }

@@ -8,7 +8,7 @@ use bridge_model::types::InterfaceId;
 use wire::ethernet::{ADDRESSES_LEN, HEADER_LEN, TAG_LEN};
 use wire::tunnel::Mark;
 
-use super::retag;
+use super::{TagChange, retag};
 use crate::counters::{PortSlot, TxMeta};
 use crate::frame::{BURST, Frame};
 use crate::image::{BridgePortImage, Image, LagImage, Push};
@@ -80,7 +80,8 @@ pub(in crate::pipeline) fn rewrite_burst<K: Kernel, F: Frame>(
 #[inline(always)]
 pub(in crate::pipeline) fn rewrite_burst_for_lag<K: Kernel, F: Frame>(
     kernel: K,
-    (lag, to): (&LagImage, &BridgePortImage),
+    lag: &LagImage,
+    to: &BridgePortImage,
     frames: &mut [F],
     scratch: &mut Scratch,
     longest: usize,
@@ -114,7 +115,7 @@ fn retag_all<F: Frame, const POP: usize, const PUSH: usize>(
                 return false;
             }
             if PUSH == 0 {
-                let is_done = retag(frame, (POP, 0), 0, Push::NONE);
+                let is_done = retag(frame, TagChange { pop: POP, tags: 0 }, 0, Push::NONE);
                 scratch.tx_metas[index] = TxMeta::new(to.counters(), len_u16(frame));
                 return is_done;
             }

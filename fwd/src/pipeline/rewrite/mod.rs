@@ -9,10 +9,19 @@ use crate::image::{BridgePortImage, Push};
 
 pub(super) use bulk::{rewrite_burst, rewrite_burst_for_lag};
 
+/// How the tags of a frame change on its way to a port.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct TagChange {
+    /// Bytes of tags to pop.
+    pub(super) pop: usize,
+    /// Number of tags to push.
+    pub(super) tags: usize,
+}
+
 /// Whether the frame fits the egress MTU after popping `pop` bytes of tags and pushing those of `to`.
 #[inline]
 pub(crate) fn fits<F: Frame>(frame: &F, pop: usize, to: &BridgePortImage) -> bool {
-    let change = (pop, to.push.count());
+    let change = TagChange { pop, tags: to.push.count() };
     fits_with_tags(frame, change, to)
         || fits_without_tags(frame.bytes(), pop, len_after(frame, change), to)
 }
@@ -26,18 +35,14 @@ pub(super) fn bytes_fit(frame: &[u8], pop: usize, to: &BridgePortImage) -> bool 
 /// is 0.
 #[inline(always)]
 #[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
-pub(super) fn fits_with_tags<F: Frame>(
-    frame: &F,
-    change: (usize, usize),
-    to: &BridgePortImage,
-) -> bool {
+pub(super) fn fits_with_tags<F: Frame>(frame: &F, change: TagChange, to: &BridgePortImage) -> bool {
     len_after(frame, change) <= to.mtu() + HEADER_LEN
 }
 
 /// Returns the frame's length after popping `pop` bytes and pushing `tags` tags.
 #[inline(always)]
 #[expect(clippy::inline_always, reason = "a few instructions")]
-fn len_after<F: Frame>(frame: &F, (pop, tags): (usize, usize)) -> usize {
+fn len_after<F: Frame>(frame: &F, TagChange { pop, tags }: TagChange) -> usize {
     frame.pkt_len() + tags * TAG_LEN - pop
 }
 
@@ -63,18 +68,18 @@ fn fits_without_tags(frame: &[u8], pop: usize, after: usize, to: &BridgePortImag
 #[inline(always)]
 #[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
 pub(crate) fn rewrite<F: Frame>(frame: &mut F, pop: usize, tci: u16, to: &BridgePortImage) -> bool {
-    retag(frame, (pop, to.push.count()), tci, to.push)
+    retag(frame, TagChange { pop, tags: to.push.count() }, tci, to.push)
 }
 
-/// Like [`rewrite`], with a `change` (bytes popped, tags pushed) that may be a compile-time constant.
+/// Like [`rewrite`], with a `change` that may be a compile-time constant.
 #[inline(always)]
-pub(super) fn retag<F: Frame>(frame: &mut F, change: (usize, usize), tci: u16, push: Push) -> bool {
+pub(super) fn retag<F: Frame>(frame: &mut F, change: TagChange, tci: u16, push: Push) -> bool {
     const TAGGED: usize = ADDRESSES_LEN + TAG_LEN;
     // In each arm, adjust the buffer's bounds before writing the frame's bytes, or the compiler would reload the
     // buffer's metadata.
     match change {
-        (0, 0) => true,
-        (4, 0) => {
+        TagChange { pop: 0, tags: 0 } => true,
+        TagChange { pop: 4, tags: 0 } => {
             let head = frame.bytes().get(..TAGGED).and_then(<[u8]>::first_chunk::<ADDRESSES_LEN>);
             let Some(&addresses) = head else { return true };
             frame.trim_front(TAG_LEN);
@@ -83,7 +88,7 @@ pub(super) fn retag<F: Frame>(frame: &mut F, change: (usize, usize), tci: u16, p
             }
             pad(frame)
         }
-        (0, 1) => {
+        TagChange { pop: 0, tags: 1 } => {
             if !frame.prepend(TAG_LEN) {
                 return false;
             }
@@ -93,13 +98,13 @@ pub(super) fn retag<F: Frame>(frame: &mut F, change: (usize, usize), tci: u16, p
             }
             true
         }
-        (4, 1) => {
+        TagChange { pop: 4, tags: 1 } => {
             if let Some(head) = frame.bytes_mut().first_chunk_mut::<TAGGED>() {
                 head[ADDRESSES_LEN..].copy_from_slice(&push.outer(tci));
             }
             true
         }
-        (pop, _) => rewrite_any(frame, pop, tci, push),
+        TagChange { pop, .. } => rewrite_any(frame, pop, tci, push),
     }
 }
 

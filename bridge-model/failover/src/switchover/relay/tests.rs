@@ -1,4 +1,4 @@
-use bridge_model::types::{PortId, SegmentId, Tpid, VlanId};
+use bridge_model::types::{BridgePortId, Fid, PortId, SegmentId, Tpid, VlanId};
 
 use super::*;
 
@@ -78,7 +78,7 @@ impl Host {
         frame: &[u8],
     ) -> Vec<Step> {
         let sight = FrameReport { outcome, image, missed: false };
-        self.relay.handle_frame(self.now, sight, (FID, bridge_port), frame)
+        self.relay.handle_frame(self.now, sight, BridgePortRef::new(FID, bridge_port), frame)
     }
 
     fn on_trunk(&mut self, frame: &[u8]) -> Vec<Step> {
@@ -290,7 +290,12 @@ fn relay_ignores_frames_of_other_vlans_and_domains() {
     );
     old_df.sees(FrameOutcome::Standby(TRUNK), SEGMENT, &[0xff; 13]);
     let sight = FrameReport { outcome: FLOODED, image: old_df.image, missed: false };
-    old_df.relay.handle_frame(old_df.now, sight, (Fid(8), VM), &frame(BROADCAST, SERVER, 3));
+    old_df.relay.handle_frame(
+        old_df.now,
+        sight,
+        BridgePortRef::new(Fid(8), VM),
+        &frame(BROADCAST, SERVER, 3),
+    );
     assert_eq!(old_df.relay.take_digests(), []);
 }
 
@@ -325,7 +330,7 @@ fn identical_frames_are_counted_so_that_none_is_replayed_twice() {
         new_df.hears(&mut old_df);
         assert_eq!(new_df.after(MS), [], "the digest is ahead of the worker");
         let sight = FrameReport { outcome: FLOODED, image: new_df.image, missed };
-        new_df.relay.handle_frame(new_df.now, sight, (FID, VM), copied);
+        new_df.relay.handle_frame(new_df.now, sight, BridgePortRef::new(FID, VM), copied);
         assert_eq!(new_df.after(SETTLED), []);
     }
 }

@@ -109,7 +109,7 @@ impl Bench {
         let flow = Flow::of(frame, pop);
         let route = Route::find(&self.image, flow, padded_len(frame.len(), pop))?;
         let mut frame = HeapFrame::new(frame);
-        assert!(route.encapsulate(&mut frame, pop, (vni, Mark::NONE), None, compute_scalar));
+        assert!(route.encapsulate(&mut frame, pop, vni, Mark::NONE, None, compute_scalar));
         Ok(frame.bytes().to_vec())
     }
 }
@@ -302,7 +302,7 @@ fn encap_without_headroom_leaves_the_frame_unchanged() {
     assert!(frame.prepend(64));
     let before = frame.bytes().to_vec();
     let route = Route::find(&bench.image, Flow::of(&before, 0), before.len()).unwrap();
-    assert!(!route.encapsulate(&mut frame, 0, (1, Mark::NONE), None, compute_scalar));
+    assert!(!route.encapsulate(&mut frame, 0, 1, Mark::NONE, None, compute_scalar));
     assert_eq!(frame.bytes(), before);
 }
 
