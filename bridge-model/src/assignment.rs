@@ -7,9 +7,8 @@ use std::fmt;
 
 use arrayvec::ArrayVec;
 
-use crate::replicated::NodeId;
 use crate::topology::{Failover, VlanSet};
-use crate::types::{Name, VlanId};
+use crate::types::{Name, NodeId, VlanId};
 
 /// Sequence number of an assignment, incremented for each new one. 0 means no assignment yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

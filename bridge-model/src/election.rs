@@ -1,7 +1,11 @@
 //! Stateless elections: of the trunk that forwards a VLAN in mode `lease`, and of the forwarding host in mode
 //! `stp-transparent`.
 
+pub(crate) mod static_election;
+
 use std::cmp::Reverse;
+
+pub use static_election::forwarders;
 
 use crate::fnv;
 use crate::topology::TrunkPort;

@@ -29,7 +29,6 @@ mod passes;
 mod resolve;
 
 pub use compilation::{Compilation, compile};
-pub use failover::forwarders;
 pub use input::{
     Blocked, HostView, InterfaceView, Learned, Leases, LeftOut, Link, NextHop, Verdict, Verdicts,
     covering,
@@ -37,11 +36,14 @@ pub use input::{
 pub use numbering::{BridgePortKey, Domain, Location, Numbering, ReroutedSegment, Scope};
 pub use output::{
     BridgePort, BridgePortRoute, Class, CompileError, Compiled, Encapsulation, FailedOver,
-    FidTable, FloodGroup, FloodGroups, Hosts, InterfaceTable, LagTable, MacLimit, MirrorTable,
-    NameHash, Note, OverLimit, PathTable, PeerTable, PortTable, ProbedBridgePort, ProbedPort,
-    PushTags, RateLimitTable, Redirect, Relay, ReservedAction, ReservedTable, SegmentSources,
-    SegmentTable, Standby, StaticMacs, StormLimits, StormRate, SwitchoverRole, SwitchoverTable,
-    TUNNEL_GROUP, Tables, TaggedClasses, TransitClasses, TransitGap, TransitGaps,
-    UnderlayLinkTable, UnderlayTable, VidClasses, VniTable, probe_source,
+    FidTable, FloodGroup, FloodGroups, Hosts, InterfaceTable, LagTable, MirrorTable, NameHash,
+    Note, PathTable, PeerTable, PortTable, ProbedBridgePort, ProbedPort, PushTags, RateLimitTable,
+    Redirect, Relay, ReservedAction, ReservedTable, SegmentSources, SegmentTable, Standby,
+    StaticMacs, SwitchoverRole, SwitchoverTable, TUNNEL_GROUP, Tables, TaggedClasses,
+    TransitClasses, TransitGap, TransitGaps, UnderlayLinkTable, UnderlayTable, VidClasses,
+    VniTable, probe_source,
 };
 pub use over_limit::fit;
+
+// The site's types that the tables hold unchanged.
+pub use crate::topology::{MacLimit, OverLimit, StormLimits, StormRate};

@@ -8,7 +8,6 @@ use super::input::{HostView, LeftOut, gateways_of};
 use super::numbering::Numbering;
 use super::output::{CompileError, Tables};
 use super::resolve::Extent;
-use crate::preflight::lint::Limit;
 use crate::topology::Topology;
 use crate::types::Name;
 
@@ -50,8 +49,8 @@ pub fn fit(
     let mut excess_without = |left_out: LeftOut| {
         let view = HostView { left_out, ..view.clone() };
         Some(match compile(site, &view, &mut numbering.clone()).map(|compiled| compiled.tables) {
-            Ok(tables) if tables.lags.len() > Limit::Lags.max() => Excess::Lags,
-            Ok(tables) if tables.underlay.peers.len() > Limit::Peers.max() => Excess::Other,
+            Ok(tables) if tables.lags.len() > HostView::LAGS_MAX => Excess::Lags,
+            Ok(tables) if tables.underlay.peers.len() > HostView::PEERS_MAX => Excess::Other,
             Ok(tables) if can_encode(&tables) => return None,
             Ok(_) => Excess::Tables,
             Err(CompileError::TooManyTransparentBridges { .. }) => Excess::TransparentBridges,

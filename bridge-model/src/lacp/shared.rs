@@ -1,9 +1,8 @@
 //! The state that hosts exchange about an MLAG, and what each derives from it.
 
+use crate::types::NodeId;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-
-use crate::replicated::NodeId;
 
 /// One host's report on an MLAG on which it has an LACP partner. Names are digests, to fit into a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

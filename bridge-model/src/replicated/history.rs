@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::blocks::BlockQueue;
 use super::{Author, Object, WallTime};
-use crate::topology::{Difference, ObjectRef, Topology};
+use crate::topology::{Difference, ObjectChange, ObjectRef, Topology};
 use crate::types::Revision;
 
 /// The cause of a change to the site.
@@ -21,16 +21,6 @@ pub enum Cause {
     Reverted(Revision),
     /// A saved site was restored.
     Restored,
-}
-
-/// The change to one object. `before` and `after` differ, so at least one is set.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ObjectChange {
-    pub object: ObjectRef,
-    /// The object before the change, or `None` if it was created.
-    pub before: Option<Object>,
-    /// The object after the change, or `None` if it was removed.
-    pub after: Option<Object>,
 }
 
 /// A committed change of the site.

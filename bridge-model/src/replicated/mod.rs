@@ -8,17 +8,13 @@
 //! This module must not depend on how commands are ordered, stored or sent.
 
 mod addresses;
-mod annotated;
 mod blocks;
 mod clock;
 mod command;
 mod drain;
 mod edit;
-mod excerpt;
 mod history;
-mod limits;
 mod members;
-mod object;
 mod owners;
 mod pending;
 mod requests;
@@ -33,15 +29,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub use addresses::MAX_ADDRESSES;
-pub use annotated::Annotated;
 pub use command::{
     Action, Answer, Author, Change, Changed, Command, Edit, Etag, Preconditions, Presence, Refusal,
     RequestId,
 };
 pub use drain::{Drain, Drill, VlanPath, Vlans};
-pub use history::{Cause, History, HistoryTruncated, ObjectChange, Record};
-pub use members::{ClusterId, Member, MemberRole, Members, NodeId};
-pub use object::Object;
+pub use history::{Cause, History, HistoryTruncated, Record};
+pub use members::{ClusterId, Member, MemberRole, Members};
 pub use requests::{AnsweredRequest, Outcome, Requests};
 pub use rotation::{
     CaId, CaState, Replacement, Rotation, RotationPhase, RotationProgress, RotationRefusal,
@@ -51,6 +45,10 @@ pub use scope::Scope;
 pub use tokens::{ApiRole, BadToken, Purpose, Token, TokenDigest, Tokens};
 pub use version::LogVersion;
 pub use waiting::Waiting;
+
+// The types that commands are made of.
+pub use crate::topology::{Annotated, Object, ObjectChange};
+pub use crate::types::NodeId;
 
 use crate::assignment::{Assignment, Assignments, Generation};
 use crate::topology::{ObjectRef, Topology};

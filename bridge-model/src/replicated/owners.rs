@@ -10,13 +10,6 @@ use super::{Author, Object, ObjectChange, Refusal, Replicated};
 use crate::topology::{Kind, Metadata, ObjectRef, Topology};
 use crate::types::{Name, Revision};
 
-impl Object {
-    /// The object's owner, if it has one.
-    pub fn owner(&self) -> Option<&Name> {
-        self.metadata()?.owner.as_ref()
-    }
-}
-
 impl ObjectChange {
     /// The owners before and after the change, for each side on which the object exists.
     fn owners(&self) -> impl Iterator<Item = Option<&Name>> {
@@ -39,21 +32,6 @@ impl ObjectChange {
 }
 
 impl Topology {
-    /// The owner of an object, if it exists and has one.
-    pub fn owner_of(&self, object: &ObjectRef) -> Option<&Name> {
-        self.metadata.get(object)?.owner.as_ref()
-    }
-
-    /// The objects that have an owner, each with its owner.
-    pub fn owned(&self) -> impl Iterator<Item = (&ObjectRef, &Name)> {
-        self.metadata.iter().filter_map(|(object, it)| Some((object, it.owner.as_ref()?)))
-    }
-
-    /// Whether any object has an owner.
-    pub fn has_owners(&self) -> bool {
-        self.owned().next().is_some()
-    }
-
     /// Splits the site into the objects of `owner` and the rest.
     pub fn split(&self, owner: Option<&Name>) -> (Self, Self) {
         let (mut left, mut moved) = (self.clone(), Self::default());

@@ -1,7 +1,7 @@
 //! The commit-confirmed change that is pending: who may end it, and what may change meanwhile.
 
-use super::{Author, ObjectChange, Record, Refusal, Replicated, edit, limits};
-use crate::topology::Topology;
+use super::{Author, ObjectChange, Record, Refusal, Replicated, edit};
+use crate::topology::{Topology, check_after};
 use crate::types::Revision;
 
 impl Replicated {
@@ -40,7 +40,7 @@ impl Replicated {
         let outlasts_rollback = || {
             let mut reverted = site.clone();
             reverted.apply_changes(&self.undo_pending());
-            limits::check_after(&reverted, changes).is_ok()
+            check_after(&reverted, changes).is_ok()
         };
         if changes.iter().all(is_apart)
             && self.history.has_room_after(record.revision, changes.len())

@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use super::{ApiRole, Object, ObjectChange, Refusal};
-use crate::text::AllowedVlans;
-use crate::topology::{Kind, LinkKey, Topology, VlanSet};
+use crate::topology::{AllowedVlans, Kind, LinkKey, Topology, VlanSet};
 use crate::types::Name;
 
 /// The owner that a client acts as, and the objects that it may change. The default has no owner and no limit.

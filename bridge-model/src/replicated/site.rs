@@ -6,9 +6,8 @@ use std::time::Duration;
 use super::{
     Action, Answer, AnsweredRequest, Author, Cause, Change, Changed, Command, ObjectChange,
     Outcome, PendingConfirm, Record, Refusal, Replicated, RequestId, Scope, Stamp, WallTime, edit,
-    limits,
 };
-use crate::topology::{ObjectRef, Topology};
+use crate::topology::{ObjectRef, Topology, check_after};
 use crate::types::Revision;
 
 /// A change that is ready to be checked and committed. It may be empty.
@@ -220,7 +219,7 @@ impl Replicated {
             // rollback.
             Cause::Expired(_) | Cause::Reverted(_) => return Ok(Arc::new(site)),
         }
-        limits::check_after(&site, changes).map_err(|errors| {
+        check_after(&site, changes).map_err(|errors| {
             Refusal::Limits(
                 errors.into_iter().map(|error| error.relative_to(before, &site)).collect(),
             )

@@ -5,7 +5,7 @@ use std::fmt;
 
 use super::{Cause, MemberRole, NodeId, Replicated};
 use crate::assignment::{Assignment, Assignments};
-use crate::compile::forwarders;
+use crate::election::forwarders;
 use crate::topology::VlanSet;
 use crate::types::{Name, VlanId};
 

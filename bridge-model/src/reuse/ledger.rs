@@ -5,8 +5,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::Marker;
-use crate::replicated::{ClusterId, MemberRole, Object, Record, Replicated};
-use crate::topology::{Kind, LinkKey, ObjectRef, Topology};
+use crate::replicated::{ClusterId, MemberRole, Record, Replicated};
+use crate::topology::{Kind, LinkKey, Object, ObjectRef, Topology};
 use crate::types::{Name, Revision, SharedMap, VlanId, Vni};
 
 /// Number of revisions between two sweeps for old ledger entries. A sweep visits every entry.

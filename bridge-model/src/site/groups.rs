@@ -2,8 +2,7 @@
 
 use super::keys::{Group, Key, site_keys};
 use super::values::{COUNT, NAME, OVER_LIMIT, VID};
-use crate::compile::{MacLimit, OverLimit};
-use crate::topology::{Attachment, Binding, LinkAttachment};
+use crate::topology::{Attachment, Binding, LinkAttachment, MacLimit, OverLimit};
 use crate::types::{Name, VlanId};
 
 site_keys! {

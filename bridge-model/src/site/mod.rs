@@ -33,8 +33,7 @@ pub use error::{OtherLocation, SiteError, SiteErrors};
 pub use keys::KeyInfo;
 pub use reference::reference;
 
-use crate::replicated::Object;
-use crate::topology::{Failover, ObjectRef, Topology};
+use crate::topology::{Failover, Object, ObjectRef, Topology};
 
 /// Parses and validates a site file. All errors are reported at once: unknown keys, bad values and those of
 /// [`Topology::check`]. Only a YAML syntax error stops parsing. Messages show `source_name` before line and column.

@@ -4,8 +4,7 @@ use super::keys::{Format, Key, KeyInfo, Mapping, site_keys};
 use super::node::{Node, Value};
 use super::object::Object;
 use super::values::{COUNT, Errors, UNLIMITED, is_unlimited};
-use crate::compile::{StormLimits, StormRate};
-use crate::topology::{StormControl, Value as Written};
+use crate::topology::{StormControl, StormLimits, StormRate, Value as Written};
 
 const PER_VLAN: &str = "perVlan";
 

@@ -4,7 +4,7 @@ mod limits;
 mod spellings;
 
 use super::*;
-use crate::compile::StormLimits;
+use crate::topology::StormLimits;
 
 /// The whole schema, every key at a value other than its default.
 const WHOLE: &str = r#"

@@ -11,14 +11,11 @@ use std::time::Duration;
 use super::error::{COLLECTED_MAX, SiteError};
 use super::keys::{Format, Key, Mapping, site_keys};
 use super::node::{Node, Value};
-use crate::compile::OverLimit;
 use crate::lacp::{Mode, Rate};
-use crate::text::{
-    AllowedVlans, BareNumber, Quoted, is_keyword, parse_bool, parse_duration, parse_number,
-};
+use crate::text::{BareNumber, Quoted, is_keyword, parse_bool, parse_duration, parse_number};
 use crate::topology::{
-    AdminState, Ageing, Binding, Direction, NativeEgress, RedundancyMode, ReservedPolicy,
-    Value as Written, VlanSet,
+    AdminState, Ageing, AllowedVlans, Binding, Direction, NativeEgress, OverLimit, RedundancyMode,
+    ReservedPolicy, Value as Written, VlanSet,
 };
 use crate::types::{IndividualMac, MacAddr, Name, Tpid, VlanId, Vni};
 

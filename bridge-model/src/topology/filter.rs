@@ -2,8 +2,7 @@
 
 use std::fmt;
 
-use super::{Kind, ObjectRef, Topology};
-use crate::replicated::Object;
+use super::{Kind, Object, ObjectRef, Topology};
 use crate::text::Quoted;
 use crate::types::{Name, Vni};
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::{ObjectRef, Topology};
 use crate::text::{Quoted, needs_escape};
 use crate::types::Name;
 
@@ -82,5 +83,22 @@ impl Metadata {
             return Err(InvalidMetadata::ValueTooLong { key: key.to_owned(), bytes: value.len() });
         }
         Ok(())
+    }
+}
+
+impl Topology {
+    /// The owner of an object, if it exists and has one.
+    pub fn owner_of(&self, object: &ObjectRef) -> Option<&Name> {
+        self.metadata.get(object)?.owner.as_ref()
+    }
+
+    /// The objects that have an owner, each with its owner.
+    pub fn owned(&self) -> impl Iterator<Item = (&ObjectRef, &Name)> {
+        self.metadata.iter().filter_map(|(object, it)| Some((object, it.owner.as_ref()?)))
+    }
+
+    /// Whether any object has an owner.
+    pub fn has_owners(&self) -> bool {
+        self.owned().next().is_some()
     }
 }

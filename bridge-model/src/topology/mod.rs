@@ -1,15 +1,18 @@
 //! The site as the administrator describes it: its objects, the constraints between them, and diffs.
 
+mod annotated;
 mod blame;
 mod change;
 mod check;
 mod check_addresses;
+mod check_changes;
 mod check_groups;
 mod check_tunnels;
 mod check_underlay;
 mod control_plane;
 mod error;
 mod error_macro;
+mod excerpt;
 mod failover;
 mod fields;
 mod filter;
@@ -20,19 +23,25 @@ mod mac_policy;
 mod metadata;
 mod mirror;
 mod native;
+mod object;
+mod object_change;
 mod object_ref;
 mod objects;
 mod overlay;
 mod overlay_error;
+mod port_limits;
 mod rate_limit;
 mod seed;
 mod selector;
 mod value;
+mod vlan_list;
 mod vlan_set;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use annotated::Annotated;
 pub use change::{Change, Difference, Prune};
+pub(crate) use check_changes::check_after;
 pub use control_plane::{ControlPlane, SendsTo};
 pub use error::TopologyError;
 pub use failover::{Failover, InvalidFailover};
@@ -44,6 +53,8 @@ pub use mac_policy::MacPolicy;
 pub use metadata::{InvalidMetadata, Metadata};
 pub use mirror::{Direction, Mirror};
 pub use native::NativeEgress;
+pub use object::Object;
+pub use object_change::ObjectChange;
 pub use object_ref::{Kind, ObjectRef};
 pub use objects::{
     AccessPort, AdminState, Ageing, Attachment, Binding, Bridge, GatewayBridge, InvalidAgeing,
@@ -55,10 +66,12 @@ pub use overlay::{
     UdpChecksum, UnderlayLink, Vtep, unfit_for_host, unfit_for_link,
 };
 pub use overlay_error::{FieldPath, OverlayError};
+pub use port_limits::{MacLimit, OverLimit, StormLimits, StormRate};
 pub use rate_limit::RateLimit;
 pub use seed::{InvalidSeed, Seed};
 pub use selector::{InvalidSelector, Selector};
 pub use value::Value;
+pub use vlan_list::{AllowedVlans, InvalidVlanList};
 pub use vlan_set::VlanSet;
 
 use crate::types::{MacAddr, Name, SegmentId, SharedMap, VlanId};

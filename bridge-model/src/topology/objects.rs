@@ -5,8 +5,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use super::{MacPolicy, Mirror, NativeEgress, RateLimit, Seed, VlanSet};
-use crate::compile::{MacLimit, StormLimits};
+use super::{MacLimit, MacPolicy, Mirror, NativeEgress, RateLimit, Seed, StormLimits, VlanSet};
 use crate::site::groups::{ATTACHMENT, BINDING, LINK_VIDS, MAC_LIMIT};
 use crate::site::keys::{Group, Key, site_keys};
 use crate::site::overlay::GROUP;

@@ -1,4 +1,4 @@
-//! Dense indices that compiled tables are addressed by, and the counters that order changes.
+//! Dense indices that compiled tables are addressed by, the counters that order changes, and the IDs of members.
 
 use std::fmt;
 
@@ -95,4 +95,9 @@ number! {
 number! {
     /// The version of the site that a set of forwarding tables was compiled from.
     Revision(u64)
+}
+
+number! {
+    /// A cluster member's ID. Never reused after the member is removed, even for the same host.
+    NodeId(u64)
 }

@@ -6,7 +6,8 @@ mod shared_map;
 mod shared_vec;
 
 pub use ids::{
-    BridgePortId, BridgePortRef, Epoch, Fid, InterfaceId, PeerId, PortId, Revision, UnderlayId,
+    BridgePortId, BridgePortRef, Epoch, Fid, InterfaceId, NodeId, PeerId, PortId, Revision,
+    UnderlayId,
 };
 pub use name::{InvalidName, Name};
 pub use shared_map::SharedMap;

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use bridge_model::text::{AllowedVlans, Decimal, is_keyword, parse_number};
-use bridge_model::topology::{Direction, VlanSet};
+use bridge_model::text::{Decimal, is_keyword, parse_number};
+use bridge_model::topology::{AllowedVlans, Direction, VlanSet};
 use clap::Args;
 use proto::limits::CAPTURE_LONGEST;
 

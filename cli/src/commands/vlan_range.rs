@@ -1,7 +1,7 @@
 //! VLANs as the command line names them: `100-199`, or `gw/10,20-30` with their gateway bridge.
 
-use bridge_model::text::{AllowedVlans, Quoted};
-use bridge_model::topology::{LinkKey, Topology, VlanSet};
+use bridge_model::text::Quoted;
+use bridge_model::topology::{AllowedVlans, LinkKey, Topology, VlanSet};
 use bridge_model::types::{Name, VlanId};
 
 use crate::failure::Failure;

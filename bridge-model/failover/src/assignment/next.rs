@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bridge_model::assignment::{Arbiters, Assignment, Assignments, DfPair, DfTable, TooManyPairs};
-use bridge_model::compile::forwarders;
+use bridge_model::election::forwarders;
 use bridge_model::replicated::{MemberRole, NodeId, Replicated};
 use bridge_model::topology::{TrunkPort, VlanSet};
 use bridge_model::types::{Name, VlanId};

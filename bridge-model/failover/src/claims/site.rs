@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use bridge_model::compile::{Learned, forwarders};
+use bridge_model::compile::Learned;
 use bridge_model::election;
+use bridge_model::election::forwarders;
 use bridge_model::topology::{LinkKey, Topology, VlanSet};
 use bridge_model::types::{Name, VlanId};
 

@@ -3,14 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::static_election;
-use super::static_election::{Elected, StpElection, Trunks};
 use crate::assignment::{DfPair, DfTable};
 use crate::compile::input::{HostView, Leases, Verdict};
 use crate::compile::output::SwitchoverRole;
-use crate::replicated::NodeId;
+use crate::election::static_election::{self, Elected, StpElection, Trunks};
 use crate::topology::{LinkKey, RedundancyMode, Topology, VlanSet};
-use crate::types::{Name, VlanId};
+use crate::types::{Name, NodeId, VlanId};
 
 /// The DFs and their backups, by gateway bridge and VID.
 #[derive(Debug)]

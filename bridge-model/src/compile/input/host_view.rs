@@ -9,10 +9,9 @@ use super::left_out::LeftOut;
 use crate::assignment::{Assignment, Assignments, DfPair};
 use crate::catalog::reason::DropReason;
 use crate::election;
-use crate::replicated::NodeId;
 use crate::reuse::Quarantine;
 use crate::topology::{LinkAttachment, LinkKey, Topology, VlanSet};
-use crate::types::{InterfaceId, MacAddr, Name, VlanId};
+use crate::types::{InterfaceId, MacAddr, Name, NodeId, VlanId};
 
 /// Whether a device has carrier.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -169,6 +168,8 @@ impl HostView {
     pub const INTERFACES_MAX: usize = 2048;
     /// Maximum number of LAGs that carry a trunk or an underlay link of one host.
     pub const LAGS_MAX: usize = 256;
+    /// Maximum number of tunnel peers of one host. A peer ID has 15 bits in the data plane.
+    pub const PEERS_MAX: usize = 0x7fff;
 
     /// The LACP system ID for offline compiles. The daemon gives each host its own.
     const DEFAULT_SYSTEM_ID: MacAddr = MacAddr::new([0x02, 0, 0, 0, 0, 1]);

@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use super::bridge_ports::BridgePort;
-use super::ports::MacLimit;
 use super::standby::Standby;
 use super::underlay::FloodGroup;
-use crate::topology::{ObjectRef, RateLimit};
+use crate::topology::{MacLimit, ObjectRef, RateLimit};
 use crate::types::{BridgePortId, Name};
 
 /// A learning domain.

@@ -87,13 +87,13 @@ impl Local<'_> {
     /// The note that only one host forwards for a gateway bridge that has trunks here and on other hosts.
     fn note_single_stp_host(&self, gateway: &GatewayBridge) -> Option<Note> {
         let tree =
-            self.df_roles.stp_election(&gateway.name).filter(|tree| !tree.others.0.is_empty())?;
+            self.df_roles.stp_election(&gateway.name).filter(|tree| !tree.others.is_empty())?;
         let is_in_gateway =
             |local: &LocalTrunk<'_>| local.is_up && local.gateway.name == gateway.name;
         self.trunks.iter().any(is_in_gateway).then(|| Note::TreeOnOneHost {
             gateway_bridge: gateway.name.clone(),
             host: tree.host.clone(),
-            others: tree.others.clone(),
+            others: Hosts(tree.others.clone()),
             left_out: tree.unforwarded.clone(),
         })
     }

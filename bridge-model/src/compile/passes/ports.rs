@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use crate::compile::numbering::Numbering;
-use crate::compile::output::{PortTable, StormLimits};
+use crate::compile::output::PortTable;
 use crate::compile::resolve::Local;
+use crate::topology::StormLimits;
 use crate::types::{InterfaceId, Name, PortId, SharedVec};
 
 /// Updates the port table entries whose ID has a new name, and the entries of all previous and current `local_ports`

@@ -16,8 +16,6 @@ use crate::types::{BridgePortId, Name, SharedMap};
 
 /// Maximum number of access ports counted per host. Further ports cannot have an interface, so they use no table space.
 pub(super) const ACCESS_PORTS_MAX: usize = HostView::INTERFACES_MAX;
-/// Maximum number of tunnel peers per host. A peer ID has 15 bits in the data plane.
-const PEERS_MAX: usize = 0x7fff;
 
 /// A limit of one host.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -45,7 +43,7 @@ impl Limit {
             }
             Self::Bridges => Numbering::BRIDGES_MAX.into(),
             Self::BridgePorts(_) => BridgePortId::MAX.0.into(),
-            Self::Peers => PEERS_MAX,
+            Self::Peers => HostView::PEERS_MAX,
             Self::Lags => HostView::LAGS_MAX,
         }
     }

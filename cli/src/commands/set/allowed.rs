@@ -1,8 +1,7 @@
 //! `allowed+=LIST` and `allowed-=LIST`: adding VLANs to a trunk and removing them.
 
 use bridge_model::replicated::Object;
-use bridge_model::text::AllowedVlans;
-use bridge_model::topology::{GatewayBridge, Topology, TrunkPort, VlanSet};
+use bridge_model::topology::{AllowedVlans, GatewayBridge, Topology, TrunkPort, VlanSet};
 
 use super::super::assignment::Assignment;
 use super::assign;

@@ -6,6 +6,19 @@ use crate::tree::File;
 /// The top-level modules of a crate, lowest layer first. The modules of one layer may import each other.
 type Layers = &'static [&'static [&'static str]];
 
+const BRIDGE_MODEL: Layers = &[
+    &["fnv", "nearest", "text"],
+    &["types"],
+    &["catalog", "key", "lacp", "suppression", "switchover"],
+    // One layer, because each field of an object is declared together with its key in the site file.
+    &["site", "topology"],
+    &["assignment", "election"],
+    &["replicated"],
+    &["reuse"],
+    &["compile"],
+    &["preflight"],
+];
+
 const DAEMON: Layers =
     &[&["state"], &["status"], &["drivers"], &["control"], &["api"], &["startup"]];
 
@@ -18,7 +31,8 @@ const FWD: Layers = &[
     &["trace"],
 ];
 
-const CRATES: &[(&str, Layers)] = &[("daemon/src/", DAEMON), ("fwd/src/", FWD)];
+const CRATES: &[(&str, Layers)] =
+    &[("bridge-model/src/", BRIDGE_MODEL), ("daemon/src/", DAEMON), ("fwd/src/", FWD)];
 
 /// Finds imports from a higher layer, and modules outside all layers.
 pub(super) fn upward_imports(file: &File) -> Vec<String> {

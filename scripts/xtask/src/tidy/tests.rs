@@ -51,6 +51,7 @@ fn import_from_a_higher_layer_is_reported() {
         ("fwd/src/storm.rs", "use crate::pipeline::Parsed;", 1),
         ("fwd/src/storm.rs", "use super::pipeline::Parsed;", 1),
         ("fwd/src/storm.rs", "use crate::Worker;", 1),
+        ("bridge-model/src/topology/filter.rs", "use crate::replicated::Object;", 1),
         ("fwd/src/storm.rs", "    use super::*;", 0),
         ("fwd/src/image/lag.rs", "use crate::live::NO_LEASE;", 0),
         ("fwd/worker/src/run.rs", "use crate::pipeline::Parsed;", 0),

@@ -163,7 +163,7 @@ tunnels: [{name: far, zone: edge, remote: 192.0.2.9}]
 ";
     let mut site = parse("test", text).unwrap();
     let far = site.tunnels["far"].clone();
-    site.tunnels.extend((2..PEERS_MAX).map(|n| (name(&format!("far{n}")), far.clone())));
+    site.tunnels.extend((2..HostView::PEERS_MAX).map(|n| (name(&format!("far{n}")), far.clone())));
     assert_eq!(excesses(&site), [""; 0]);
 
     site.tunnels.insert(name("last"), far);

@@ -2,9 +2,9 @@
 //! keeps its meaning.
 
 use bridge_model::text::{
-    AllowedVlans, BareNumber, BitRate, Quoted, is_keyword, parse_bool, parse_duration, parse_number,
+    BareNumber, BitRate, Quoted, is_keyword, parse_bool, parse_duration, parse_number,
 };
-use bridge_model::topology::VlanSet;
+use bridge_model::topology::{AllowedVlans, VlanSet};
 use bridge_model::types::Tpid;
 use proto::failure::BadField;
 use proto::field::bad;

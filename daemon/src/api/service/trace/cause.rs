@@ -2,7 +2,7 @@
 //! reason's generic text.
 
 use bridge_model::catalog::reason::DropReason;
-use bridge_model::compile::forwarders;
+use bridge_model::election::forwarders;
 use bridge_model::text::Shortened;
 use bridge_model::topology::{
     Kind, LinkKey, ObjectRef, RedundancyMode, TrunkPort, VlanLink, VlanSet,

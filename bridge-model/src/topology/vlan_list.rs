@@ -2,8 +2,8 @@
 
 use std::str::FromStr;
 
-use super::{Quoted, is_keyword, parse_number};
-use crate::topology::VlanSet;
+use super::VlanSet;
+use crate::text::{Quoted, is_keyword, parse_number};
 use crate::types::VlanId;
 
 /// The VLANs that a trunk allows.

@@ -3,21 +3,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::compile::output::Hosts;
 use crate::election;
 use crate::topology::{RedundancyMode, Topology, TrunkPort, VlanSet};
 use crate::types::{Name, VlanId};
 
 /// Trunks, each with one of the hosts that it is bound to.
-pub(super) type Trunks<'a> = Vec<(&'a TrunkPort, &'a Name)>;
+pub(crate) type Trunks<'a> = Vec<(&'a TrunkPort, &'a Name)>;
 
 /// The election state of all gateway bridges.
 #[derive(Debug, Default)]
-pub(super) struct Elected<'a> {
+pub(crate) struct Elected<'a> {
     /// Candidates by gateway bridge. VIDs are elected on demand, so a compile pays only for those it needs.
     candidates: BTreeMap<&'a Name, Vec<Candidate<'a>>>,
     /// The election result of each gateway bridge in mode `stp-transparent`, keyed by gateway bridge.
-    pub(super) trees: BTreeMap<&'a Name, StpElection<'a>>,
+    pub(crate) trees: BTreeMap<&'a Name, StpElection<'a>>,
 }
 
 #[derive(Debug)]
@@ -36,7 +35,7 @@ pub(crate) struct StpElection<'a> {
     /// The only host that forwards.
     pub(crate) host: &'a Name,
     /// The hosts that stand by.
-    pub(crate) others: Hosts,
+    pub(crate) others: Vec<Name>,
     /// VIDs that only standby hosts carry, and that therefore have no forwarder.
     pub(crate) unforwarded: VlanSet,
 }
@@ -68,7 +67,7 @@ fn union<'s>(sets: impl Iterator<Item = &'s VlanSet>) -> VlanSet {
 }
 
 /// All trunks of the site that are administratively up and bound, whatever their carrier, by gateway bridge.
-pub(super) fn candidates(topology: &Topology) -> BTreeMap<&Name, Trunks<'_>> {
+pub(crate) fn candidates(topology: &Topology) -> BTreeMap<&Name, Trunks<'_>> {
     let mut candidates: BTreeMap<&Name, Trunks<'_>> = BTreeMap::new();
     for trunk in topology.trunks.values().filter(|trunk| is_up(topology, trunk)) {
         let links = topology.links_of_trunk(trunk).iter();
@@ -86,7 +85,7 @@ fn is_up(topology: &Topology, trunk: &TrunkPort) -> bool {
 
 impl<'a> Elected<'a> {
     /// The host that forwards a VID of a gateway bridge.
-    pub(super) fn forwarder(&self, gateway: &Name, vid: VlanId) -> Option<&'a Name> {
+    pub(crate) fn forwarder(&self, gateway: &Name, vid: VlanId) -> Option<&'a Name> {
         let carriers = self.candidates.get(gateway)?.iter().filter(|one| one.carried.contains(vid));
         let winner = carriers.max_by_key(|&one| {
             let is_preferred = one.preferred.is_some_and(|vids| vids.contains(vid));
@@ -96,14 +95,14 @@ impl<'a> Elected<'a> {
     }
 
     /// The hosts that may be elected.
-    pub(super) fn hosts(&self) -> impl Iterator<Item = &'a Name> {
+    pub(crate) fn hosts(&self) -> impl Iterator<Item = &'a Name> {
         self.candidates.values().flatten().map(|one| one.host)
     }
 
     /// Registers the candidates of a gateway bridge. In mode `lease` the trunks that carry a VID compete, and the
     /// winner's host forwards it. In mode `mlag` the hosts compete. In mode `stp-transparent` one host is elected for
     /// the whole gateway bridge.
-    pub(super) fn elect(
+    pub(crate) fn elect(
         &mut self,
         topology: &'a Topology,
         gateway: &'a Name,
@@ -163,7 +162,7 @@ impl<'a> Elected<'a> {
         let carried = by_host.remove(host).unwrap_or_default();
         let unforwarded = union(by_host.values()).difference(&carried);
         let others = by_host.into_keys().cloned().collect();
-        self.trees.insert(gateway, StpElection { host, others: Hosts(others), unforwarded });
+        self.trees.insert(gateway, StpElection { host, others, unforwarded });
         let only = Candidate { name: host, host, carried, preferred: None, is_passed_over: false };
         self.candidates.insert(gateway, vec![only]);
     }

@@ -6,8 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Object, ObjectChange};
-use crate::topology::{Binding, Index, IndexCache, LinkKey, StaticKey, Topology};
+use super::{Binding, Index, IndexCache, LinkKey, Object, ObjectChange, StaticKey, Topology};
 use crate::types::{Name, SharedMap, VlanId, Vni};
 
 /// Returns the part of `site` that must be revalidated. `changes` have already been applied to `site`.

@@ -1,7 +1,7 @@
 //! An object together with its description, labels and owner.
 
-use super::Object;
-use crate::topology::Metadata;
+use super::{Metadata, Object};
+use crate::types::Name;
 
 /// An object with non-empty metadata. Only [`Object::with_metadata`] creates one, so the inner object is never
 /// annotated itself.
@@ -37,6 +37,11 @@ impl Object {
         }
     }
 
+    /// The object's owner, if it has one.
+    pub fn owner(&self) -> Option<&Name> {
+        self.metadata()?.owner.as_ref()
+    }
+
     /// The object without its metadata. Never [`Object::Annotated`].
     pub fn bare(&self) -> &Self {
         match self {
@@ -45,7 +50,7 @@ impl Object {
         }
     }
 
-    pub(super) fn into_parts(self) -> (Self, Metadata) {
+    pub(crate) fn into_parts(self) -> (Self, Metadata) {
         match self {
             Self::Annotated(annotated) => (annotated.object, annotated.metadata),
             bare => (bare, Metadata::default()),

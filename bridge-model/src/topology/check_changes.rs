@@ -6,11 +6,11 @@
 
 use std::ops::Bound;
 
-use super::{Object, ObjectChange, excerpt};
-use crate::preflight::capacity::object_count;
-use crate::topology::{
-    AccessPort, Binding, Bridge, Index, LinkKey, StaticMac, Topology, TopologyError, VlanLink,
+use super::{
+    AccessPort, Binding, Bridge, Index, LinkKey, Object, ObjectChange, StaticMac, Topology,
+    TopologyError, VlanLink, excerpt,
 };
+use crate::site::object_counts::object_count;
 use crate::types::Name;
 
 /// Maximum number of changes that are checked one by one. Checking one change may scan all objects of its bridge.
@@ -24,7 +24,7 @@ impl Topology {
 }
 
 /// Same result as [`Topology::check`] for a site that was valid before `changes`.
-pub(super) fn check_after(
+pub(crate) fn check_after(
     site: &Topology,
     changes: &[ObjectChange],
 ) -> Result<(), Vec<TopologyError>> {
