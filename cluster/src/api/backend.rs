@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use tonic::Status;
 
 use crate::host::{Answerer, Call, ClockSkew, Cluster, Options, ReceivedReport, Replies, Report};
-use crate::leases::Leases;
+use crate::leases::HeartbeatThread;
 
 /// A cluster member as the services see it. Implemented by [`Cluster`], whose methods it mirrors, and by a test double.
 #[tonic::async_trait]
@@ -136,7 +136,7 @@ impl Backend for Cluster {
         Cluster::coverage(self)
     }
     fn heartbeats(&self) -> Arc<Overview> {
-        self.leases().map(Leases::overview).unwrap_or_default()
+        self.heartbeat_thread().map(HeartbeatThread::overview).unwrap_or_default()
     }
     fn own_report(&self) -> Report {
         Cluster::own_report(self)

@@ -19,7 +19,7 @@ use super::membership::registration::author;
 use super::resolver::Resolver;
 use super::state::Shared;
 use super::underlay::Underlay;
-use crate::leases::{Command, Leases};
+use crate::leases::{Command, HeartbeatThread};
 
 /// Interval at which the members' log versions are compared to choose the heartbeat format.
 const FORMAT_CHECK: Duration = Duration::from_millis(500);
@@ -27,18 +27,18 @@ const FORMAT_CHECK: Duration = Duration::from_millis(500);
 const REACHABLE: Duration = Duration::from_secs(2);
 
 /// Runs the fail-over coordinator for as long as the host keeps this member identity, even if its store fails.
-pub(super) async fn run(shared: Arc<Shared>, me: Identity, leases: Leases) {
+pub(super) async fn run(shared: Arc<Shared>, me: Identity, heartbeat_thread: HeartbeatThread) {
     let mut heard = shared.report_updates.subscribe();
     // If no file descriptor is available for failure notifications, failures are detected at the next periodic review
     // instead.
-    let failures = leases.failures().ok();
+    let failures = heartbeat_thread.failures().ok();
     let mut review = interval(Timing::REVIEW);
     review.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (coordinator, started) = (Coordinator::new(me.node), Instant::now());
     let (proposal, notified) = (JoinSet::new(), Notified::default());
-    let underlay = Underlay::new(Arc::clone(&shared), leases.clone(), me.node);
+    let underlay = Underlay::new(Arc::clone(&shared), heartbeat_thread.clone(), me.node);
     let mut driver =
-        Driver { coordinator, started, shared, me, leases, underlay, proposal, notified };
+        Driver { coordinator, started, shared, me, heartbeat_thread, underlay, proposal, notified };
     loop {
         let failure = async {
             match &failures {
@@ -63,7 +63,7 @@ pub(super) async fn run(shared: Arc<Shared>, me: Identity, leases: Leases) {
         driver.notify_addresses(&state);
         driver.follow(&state);
         driver.underlay.follow(&state);
-        let overview = driver.leases.overview();
+        let overview = driver.heartbeat_thread.overview();
         driver.share_failures(&overview);
         if driver.notified.has_begun {
             let leader = driver.shared.status().leader;
@@ -92,7 +92,7 @@ struct Driver {
     started: Instant,
     shared: Arc<Shared>,
     me: Identity,
-    leases: Leases,
+    heartbeat_thread: HeartbeatThread,
     underlay: Underlay,
     /// The task that proposes a new DF assignment. It runs separately because a dead leader can block it for seconds,
     /// just when failures must be reported to other members.
@@ -119,7 +119,7 @@ impl Driver {
     fn handle(&mut self, event: Event<'_>) {
         for action in self.coordinator.handle(self.started.elapsed(), event) {
             match action {
-                Action::SendOrder(order) => self.leases.send(Command::Member(order)),
+                Action::SendOrder(order) => self.heartbeat_thread.send(Command::Member(order)),
                 Action::Propose(assignment) => {
                     self.proposal = JoinSet::new();
                     self.proposal.spawn(propose(Arc::clone(&self.shared), assignment));
@@ -134,7 +134,7 @@ impl Driver {
     fn notify_divergence(&mut self) {
         let is_diverged = self.shared.divergence().is_some();
         if self.notified.is_diverged.replace(is_diverged) != Some(is_diverged) {
-            self.leases.send(Command::Member(member::Order::Diverged(is_diverged)));
+            self.heartbeat_thread.send(Command::Member(member::Order::Diverged(is_diverged)));
         }
     }
 
@@ -153,7 +153,7 @@ impl Driver {
             && let Some(held) = &*trust.heartbeat_key()
         {
             let key = Box::new(held.key.clone());
-            self.leases.send(Command::Begin { me: member.id, incarnation, key });
+            self.heartbeat_thread.send(Command::Begin { me: member.id, incarnation, key });
             self.notified.has_begun = true;
         }
     }
@@ -172,7 +172,7 @@ impl Driver {
         };
         let format = Format::of(state.common_log_version(supported));
         if std::mem::replace(&mut self.notified.format, format) != format {
-            self.leases.send(Command::Format(format));
+            self.heartbeat_thread.send(Command::Format(format));
         }
     }
 
@@ -184,7 +184,7 @@ impl Driver {
             let all: Vec<_> = member.or_else(|| self.notified.addresses.get(&id).cloned())?;
             (id != self.me.node && !all.is_empty()).then_some((id, all))
         };
-        let contacts = coordinator::contacts(state, &self.leases.overview());
+        let contacts = coordinator::contacts(state, &self.heartbeat_thread.overview());
         let addresses: BTreeMap<NodeId, Vec<String>> =
             contacts.into_iter().filter_map(address).collect();
         let mut resolve =
@@ -194,7 +194,7 @@ impl Driver {
         self.notified.addresses = addresses;
         if self.notified.resolved.as_ref() != Some(&resolved) {
             self.notified.resolved = Some(resolved.clone());
-            self.leases.send(Command::Addresses(resolved));
+            self.heartbeat_thread.send(Command::Addresses(resolved));
         }
     }
 
@@ -224,7 +224,7 @@ impl Driver {
             return;
         }
         if !self.notified.has_begun {
-            self.leases.send(Command::Member(member::Order::Failed(failed.clone())));
+            self.heartbeat_thread.send(Command::Member(member::Order::Failed(failed.clone())));
         }
         let newly: BTreeSet<NodeId> = &failed.members - &self.notified.failed.members;
         if !newly.is_empty() {

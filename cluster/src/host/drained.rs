@@ -10,13 +10,13 @@ use failover::Timing;
 use failover::coordinator::is_in_effect;
 use tokio::time::Instant;
 
-use crate::leases::Leases;
+use crate::leases::HeartbeatThread;
 
 /// Interval at which a drained member checks whether it is the leader.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Transfers leadership whenever this member is drained and forwards nothing. Runs for as long as the node does.
-pub(super) async fn run(node: Node, me: Identity, leases: Option<Leases>) {
+pub(super) async fn run(node: Node, me: Identity, heartbeat_thread: Option<HeartbeatThread>) {
     let mut states = node.follow();
     let mut quiet_since: Option<Instant> = None;
     loop {
@@ -27,7 +27,8 @@ pub(super) async fn run(node: Node, me: Identity, leases: Option<Leases>) {
         quiet_since = is_quiet.then(|| quiet_since.unwrap_or_else(Instant::now));
         // Keep the leadership until the new assignment is in effect: the new DFs learn of their role from the leader,
         // and must not have to wait for an election.
-        let is_done = || leases.as_ref().is_none_or(|one| is_in_effect(&state, &one.overview()));
+        let is_done =
+            || heartbeat_thread.as_ref().is_none_or(|one| is_in_effect(&state, &one.overview()));
         let timeout = Timing::of(state.topology.failover_timers()).leader_transfer_timeout();
         let may_go = |since: Instant| since.elapsed() >= timeout || is_done();
         let goes = quiet_since.is_some_and(may_go);

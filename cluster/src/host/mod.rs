@@ -64,7 +64,7 @@ pub(crate) use self::runtime::relay::max_relayed_role;
 use self::runtime::supervisor;
 use self::state::Shared;
 pub use self::storage_fault::{FaultKind, StorageFault};
-use crate::leases::Leases;
+use crate::leases::HeartbeatThread;
 pub use crate::transport::relay::{Answerer, Call, Replies};
 
 /// The settings with which a host starts its cluster member.
@@ -142,9 +142,10 @@ impl Cluster {
         if !listen.is_empty() {
             let began = Instant::now();
             let is_witness = shared.options.role == MemberRole::Witness;
-            let leases = Leases::start(listen, Arc::new(move || began.elapsed()), is_witness);
+            let heartbeat_thread =
+                HeartbeatThread::start(listen, Arc::new(move || began.elapsed()), is_witness);
             // Cannot fail, because this is the only place that sets it.
-            let _ = shared.leases.set(leases.map_err(|error| threads(&error))?);
+            let _ = shared.heartbeat_thread.set(heartbeat_thread.map_err(|error| threads(&error))?);
         }
         let its = shared.clone();
         std::thread::Builder::new()
@@ -241,8 +242,8 @@ impl Cluster {
 
     /// The handle to the heartbeat thread, whose leases control the data plane. `None` on a host without a cluster
     /// address.
-    pub fn leases(&self) -> Option<&Leases> {
-        self.shared.leases.get()
+    pub fn heartbeat_thread(&self) -> Option<&HeartbeatThread> {
+        self.shared.heartbeat_thread.get()
     }
 
     /// Returns the key for heartbeats and loop probes. Returns `None` if this host does not have it, or if its ID

@@ -29,7 +29,7 @@ use super::gossip::Gossip;
 use super::keys::Trust;
 use super::time::Time;
 use super::{Options, Report};
-use crate::leases::Leases;
+use crate::leases::HeartbeatThread;
 use crate::transport::relay::Answerer;
 
 /// The state of the API listener for remote clients.
@@ -62,7 +62,7 @@ pub(crate) struct Shared {
     /// The handler of relayed reads. The reference is weak, because the handler holds the cluster.
     pub(crate) answerer: Mutex<Option<Weak<dyn Answerer>>>,
     /// The handle to the heartbeat thread, if this host has a cluster address.
-    pub(crate) leases: OnceLock<Leases>,
+    pub(crate) heartbeat_thread: OnceLock<HeartbeatThread>,
     registry: Mutex<Registry>,
     /// The gossip state. Lock order: `registry` first, then `gossip`.
     pub(crate) gossip: Mutex<Gossip>,
@@ -117,7 +117,7 @@ impl Shared {
             joining: tokio::sync::Mutex::default(),
             remote_api: Mutex::default(),
             answerer: Mutex::default(),
-            leases: OnceLock::new(),
+            heartbeat_thread: OnceLock::new(),
             registry: Mutex::new(Registry::new(NodeId(0), Limits::default())),
             gossip: Mutex::default(),
             calls_due: watch::Sender::new(()),

@@ -12,14 +12,14 @@ use failover::paths::notice::{Notices, Notifier, Secret};
 use failover::paths::underlay_address;
 
 use super::state::Shared;
-use crate::leases::{Command, Leases};
+use crate::leases::{Command, HeartbeatThread};
 
 /// Interval at which the members' addresses and releases are rechecked.
 const REVIEW: Duration = Duration::from_millis(250);
 
 pub(super) struct Underlay {
     shared: Arc<Shared>,
-    leases: Leases,
+    heartbeat_thread: HeartbeatThread,
     me: NodeId,
     next_review: Duration,
     /// The gateway addresses last sent to the heartbeat thread.
@@ -30,13 +30,13 @@ pub(super) struct Underlay {
 }
 
 impl Underlay {
-    pub(super) fn new(shared: Arc<Shared>, leases: Leases, me: NodeId) -> Self {
+    pub(super) fn new(shared: Arc<Shared>, heartbeat_thread: HeartbeatThread, me: NodeId) -> Self {
         // Start the sequence numbers at the process uptime. The notice secret outlives a restart of the Raft node, so
         // they must keep growing.
         let sequence = u64::try_from(shared.now().as_nanos()).unwrap_or_default();
         Self {
             shared,
-            leases,
+            heartbeat_thread,
             me,
             next_review: Duration::ZERO,
             gateways: None,
@@ -49,7 +49,7 @@ impl Underlay {
     /// Reads the failure notices that have arrived, and periodically updates the members' underlay addresses from
     /// `state`.
     pub(super) fn follow(&mut self, state: &Replicated) {
-        for notice in self.leases.take_notices() {
+        for notice in self.heartbeat_thread.take_notices() {
             let secret = |id| self.shared.report_of(state.members.get(id)?)?.report.notice_secret;
             self.notices.receive(&notice, secret);
         }
@@ -65,7 +65,7 @@ impl Underlay {
         let gateways = self.addresses(state, MemberRole::Gateway);
         if self.gateways.as_ref() != Some(&gateways) {
             self.gateways = Some(gateways.clone());
-            self.leases.send(Command::UnderlayAddresses(gateways));
+            self.heartbeat_thread.send(Command::UnderlayAddresses(gateways));
         }
     }
 
@@ -91,7 +91,7 @@ impl Underlay {
         let failed = (overview.committed, overview.failed.clone());
         let (notice, hosts) = self.notifier.poll(self.shared.now(), failed, &self.hosts);
         if let Some(secret) = self.shared.notice_secret.get().filter(|_| !hosts.is_empty()) {
-            self.leases.send(Command::Notify(hosts, notice.seal(*secret)));
+            self.heartbeat_thread.send(Command::Notify(hosts, notice.seal(*secret)));
         }
     }
 

@@ -93,7 +93,7 @@ impl std::fmt::Debug for Command {
 
 /// A handle to the heartbeat thread. The thread ends when the last handle is dropped.
 #[derive(Clone)]
-pub struct Leases(Arc<Shared>);
+pub struct HeartbeatThread(Arc<Shared>);
 
 /// The state shared between the heartbeat thread and its handles.
 struct Shared {
@@ -109,13 +109,13 @@ struct Shared {
     failed: Waker,
 }
 
-impl std::fmt::Debug for Leases {
+impl std::fmt::Debug for HeartbeatThread {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Leases").finish_non_exhaustive()
+        f.debug_struct("HeartbeatThread").finish_non_exhaustive()
     }
 }
 
-impl Leases {
+impl HeartbeatThread {
     /// Starts the heartbeat thread. It sends nothing until it has a key, and enables no forwarding until it has a
     /// [`DataPlane`]. A `witness` never forwards, so it is ready for every assignment generation immediately.
     ///

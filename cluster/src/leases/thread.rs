@@ -86,7 +86,7 @@ impl Thread {
         }
     }
 
-    /// Runs until the last `Leases` handle is dropped.
+    /// Runs until the last `HeartbeatThread` handle is dropped.
     pub(super) fn run(mut self) {
         set_realtime_priority();
         loop {

@@ -55,7 +55,9 @@ impl MemberMetrics {
             disk_fault: cluster.disk_fault(),
             disk_free_bytes: cluster.disk_free_bytes(),
             members: members(cluster, &state, &status),
-            heartbeat_gap_max: cluster.leases().map(|leases| leases.overview().held_up_max),
+            heartbeat_gap_max: cluster
+                .heartbeat_thread()
+                .map(|thread| thread.overview().held_up_max),
             heartbeat_paths: heartbeat_paths(cluster, &state),
             certificates: certificates(cluster),
             gateway_bridges: state.topology.gateway_bridges.keys().cloned().collect(),
@@ -153,7 +155,8 @@ fn members(cluster: &Cluster, state: &Replicated, status: &NodeStatus) -> Vec<Me
 }
 
 fn heartbeat_paths(cluster: &Cluster, state: &Replicated) -> Vec<(Name, Path, Health)> {
-    let paths = cluster.leases().into_iter().flat_map(|leases| leases.overview().paths.clone());
+    let paths =
+        cluster.heartbeat_thread().into_iter().flat_map(|thread| thread.overview().paths.clone());
     let named = |((id, path), health)| Some((state.members.get(id)?.name.clone(), path, health));
     paths.filter_map(named).collect()
 }

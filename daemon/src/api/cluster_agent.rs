@@ -353,7 +353,10 @@ impl Agent {
         let lines = state.assignments.iter().flat_map(|assignments| assignments.leased_pairs());
         let has_part = lines.flat_map(DfPair::holders).any(|holder| Some(holder) == me);
         has_part
-            && self.cluster.leases().is_some_and(|leases| leases.overview().lease.is_none())
+            && self
+                .cluster
+                .heartbeat_thread()
+                .is_some_and(|thread| thread.overview().lease.is_none())
             && !needs_lease(state, &forwarding::vlans(&self.shared, &self.leases))
     }
 
@@ -450,7 +453,8 @@ impl Agent {
         let age = |(name, since): &(&Name, &Duration)| {
             reports.get(*name).map_or(now.saturating_sub(**since), |heard| heard.age)
         };
-        let overview = self.cluster.leases().map(cluster::leases::Leases::overview);
+        let overview =
+            self.cluster.heartbeat_thread().map(cluster::leases::HeartbeatThread::overview);
         let heartbeat_gap_max = overview.as_ref().map(|overview| overview.held_up_max);
         let coverage = self.cluster.coverage();
         // Heartbeats and reports use different paths. A host that is out of the cluster would see every arbiter as

@@ -146,7 +146,7 @@ struct Control {
 pub fn spawn(parts: Parts) -> std::io::Result<(ControlHandle, JoinHandle<Vec<Stopped>>)> {
     let (sender, commands) = mpsc::sync_channel(QUEUE_LEN);
     let shared = || Arc::clone(&parts.shared);
-    let workers = parts.workers.iter().map(WorkerHandle::heartbeat).collect();
+    let workers = parts.workers.iter().map(WorkerHandle::monitor).collect();
     let images = Images::new(parts.mailboxes, workers, Arc::clone(&parts.leases));
     let publisher = Publisher::new(shared(), images, parts.workers);
     let failover = FailoverDriver::start(&parts.shared, parts.leases, &publisher, &parts.protocol)?;

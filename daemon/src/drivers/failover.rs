@@ -10,7 +10,7 @@ use std::time::Duration;
 use bridge_model::lacp::SharedLag;
 use bridge_model::types::Name;
 use cluster::inbox::Inbox;
-use cluster::leases::{Command, DataPlane, Leases};
+use cluster::leases::{Command, DataPlane, HeartbeatThread};
 use failover::claims::{Claim, Received, Run, Source};
 use failover::gateway::{Action, DeadlineSlot, Event, Gateway, Host, NEVER};
 use failover::member::{self, Report};
@@ -40,7 +40,7 @@ pub struct LeaseKeeper {
     /// Trunk probe reports from the heartbeat thread, for the control thread.
     trunk_reports: Inbox<probing::Report>,
     /// The heartbeat thread and the control thread.
-    threads: OnceLock<(Leases, Thread)>,
+    threads: OnceLock<(HeartbeatThread, Thread)>,
     takeover: OnceLock<Thread>,
     /// Host messages for the protocol thread to send.
     outgoing: Inbox<(IpAddr, Vec<u8>)>,
@@ -74,13 +74,13 @@ impl LeaseKeeper {
     }
 
     /// Registers the heartbeat thread, and the control thread, which is woken when the fail-over state changes.
-    pub fn attach(self: &Arc<Self>, heartbeats: &Leases, control: Thread) {
+    pub fn attach(self: &Arc<Self>, heartbeat_thread: &HeartbeatThread, control: Thread) {
         // Set only once per process.
-        let _ = self.threads.set((heartbeats.clone(), control));
+        let _ = self.threads.set((heartbeat_thread.clone(), control));
         // Attach the state machine first, so that it does not drop the orders that result from the heartbeat thread's
         // first report.
         self.handle(Event::Attached);
-        heartbeats
+        heartbeat_thread
             .send(Command::Attach(Box::new(Reports { keeper: Arc::clone(self), now: self.now() })));
     }
 
@@ -134,8 +134,8 @@ impl LeaseKeeper {
         for action in actions {
             match (action, self.threads.get()) {
                 (Action::Deadlines(_), _) => {}
-                (Action::SendOrder(order), Some((heartbeats, _))) => {
-                    heartbeats.send(Command::Member(order));
+                (Action::SendOrder(order), Some((heartbeat_thread, _))) => {
+                    heartbeat_thread.send(Command::Member(order));
                 }
                 (Action::Wake, Some((_, control))) => {
                     self.wake_takeover();
@@ -180,12 +180,12 @@ impl LeaseKeeper {
     /// can come into use before then.
     pub fn send_lags(&self, lags: Vec<SharedLag>) -> bool {
         let order = Command::Member(member::Order::Lags(lags));
-        self.threads.get().map(|(heartbeats, _)| heartbeats.send(order)).is_some()
+        self.threads.get().map(|(heartbeat_thread, _)| heartbeat_thread.send(order)).is_some()
     }
 
     /// The longest recent stall of the heartbeat thread.
     pub fn longest_stall(&self) -> Option<Duration> {
-        self.threads.get().map(|(heartbeats, _)| heartbeats.overview().held_up)
+        self.threads.get().map(|(heartbeat_thread, _)| heartbeat_thread.overview().held_up)
     }
 
     /// Takes the frame digests that previous DFs have sent since the last call.
@@ -196,16 +196,16 @@ impl LeaseKeeper {
     /// Sends another gateway a report of trunk probes, if it is a member.
     pub fn report_trunk(&self, host: &Name, report: probing::Report) {
         let member = self.with_gateway(|gateway| gateway.member(host));
-        if let Some((member, (heartbeats, _))) = member.zip(self.threads.get()) {
-            heartbeats.send(Command::TrunkReport(member, Box::new(report)));
+        if let Some((member, (heartbeat_thread, _))) = member.zip(self.threads.get()) {
+            heartbeat_thread.send(Command::TrunkReport(member, Box::new(report)));
         }
     }
 
     /// Sends another gateway a sealed claim over the management network, if it is a member.
     pub fn send_claim(&self, host: &Name, payload: Vec<u8>) {
         let member = self.with_gateway(|gateway| gateway.member(host));
-        if let Some((member, (heartbeats, _))) = member.zip(self.threads.get()) {
-            heartbeats.send(Command::Claim(member, payload));
+        if let Some((member, (heartbeat_thread, _))) = member.zip(self.threads.get()) {
+            heartbeat_thread.send(Command::Claim(member, payload));
         }
     }
 
@@ -240,8 +240,8 @@ impl LeaseKeeper {
         if Claim::has_magic(payload) {
             return self.claims.receive_payload(Source::Underlay(from), payload);
         }
-        if let Some((heartbeats, _)) = self.threads.get() {
-            heartbeats.receive_underlay(payload);
+        if let Some((heartbeat_thread, _)) = self.threads.get() {
+            heartbeat_thread.receive_underlay(payload);
         }
     }
 

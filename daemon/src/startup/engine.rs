@@ -553,7 +553,7 @@ impl Spawned {
         learner.add_ring(learned);
         self.originators.extend(handle.take_originator());
         self.protocols.push(protocol_frames);
-        self.views.push(WorkerView::new(facts, read, handle.heartbeat()));
+        self.views.push(WorkerView::new(facts, read, handle.monitor()));
         self.handles.push(handle);
         self.punts.push(punted);
         self.samples.push(sampled);

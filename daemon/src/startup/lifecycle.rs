@@ -88,8 +88,8 @@ pub fn run(node_path: &Path) -> Result<(), FatalError> {
         let first = follow(&engine, &cluster, &local);
         // Time out, so that an unresponsive cluster blocks neither forwarding nor the API.
         let _ = tokio::time::timeout(FIRST_REVISION, first).await;
-        if let Some(leases) = cluster.leases() {
-            engine.leases.attach(leases, engine.control.thread());
+        if let Some(heartbeat_thread) = cluster.heartbeat_thread() {
+            engine.leases.attach(heartbeat_thread, engine.control.thread());
         }
         let parts = api::Parts {
             shared: Arc::clone(&engine.shared),

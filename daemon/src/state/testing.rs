@@ -9,7 +9,7 @@ use bridge_model::types::{Epoch, InterfaceId, MacAddr, Name, Revision};
 use fwd::counters::{CounterLayout, CounterSlots, Owner, counters};
 use fwd::mac::Seed;
 use fwd::{Image, Learner, LearnerOptions};
-use fwd_worker::Heartbeat;
+use fwd_worker::WorkerMonitor;
 
 use crate::state::clock::Clock;
 use crate::state::ports;
@@ -58,7 +58,7 @@ pub(crate) fn shared(text: &str, interfaces: &[&str]) -> Shared {
         is_dedicated: false,
         ticks_per_second: TICKS_PER_SECOND,
     };
-    let worker = WorkerView::new(facts, counters(layout).1, Heartbeat::default());
+    let worker = WorkerView::new(facts, counters(layout).1, WorkerMonitor::default());
     worker.set_running(Epoch(1), Revision(1));
     let host = HostFacts {
         name,

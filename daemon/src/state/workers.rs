@@ -10,7 +10,7 @@ use std::time::Duration;
 use bridge_model::text::Readable;
 use bridge_model::types::{Epoch, Revision};
 use fwd::counters::WorkerCounters;
-use fwd_worker::{Heartbeat, Observation, Stalls};
+use fwd_worker::{Observation, Stalls, WorkerMonitor};
 
 /// Minimum time between two log messages about stalls.
 const REPORT_AGAIN: Duration = Duration::from_secs(60);
@@ -27,7 +27,7 @@ pub struct WorkerView {
     pub counters: Arc<WorkerCounters>,
     /// Whether the worker has a dedicated CPU.
     pub is_dedicated: bool,
-    heartbeat: Heartbeat,
+    monitor: WorkerMonitor,
     ticks_per_second: u64,
     alive_at: AtomicU64,
     busy: AtomicU64,
@@ -57,7 +57,7 @@ pub struct WorkerFacts {
 
 impl WorkerView {
     /// Creates the view of a worker that has just started.
-    pub fn new(facts: WorkerFacts, counters: Arc<WorkerCounters>, heartbeat: Heartbeat) -> Self {
+    pub fn new(facts: WorkerFacts, counters: Arc<WorkerCounters>, monitor: WorkerMonitor) -> Self {
         let WorkerFacts { index, cpu, isa, is_dedicated, ticks_per_second } = facts;
         let zero = || AtomicU64::new(0);
         Self {
@@ -66,7 +66,7 @@ impl WorkerView {
             isa,
             counters,
             is_dedicated,
-            heartbeat,
+            monitor,
             ticks_per_second,
             alive_at: AtomicU64::new(rte_rs::ticks()),
             busy: zero(),
@@ -125,7 +125,7 @@ impl WorkerView {
     /// Returns the start of the worker's last iteration, in ticks. Read directly from the worker, so a busy control
     /// thread does not delay it.
     pub fn last_iteration(&self) -> u64 {
-        self.heartbeat.last_iteration_at()
+        self.monitor.last_iteration_at()
     }
 
     /// Returns the time since the control thread last saw the worker alive.

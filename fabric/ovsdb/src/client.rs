@@ -8,7 +8,7 @@ use fabric::{Health, Site, Update};
 
 use crate::cluster::Cluster;
 use crate::framing::Framer;
-use crate::heartbeat::Heartbeat;
+use crate::heartbeat::ControllerHeartbeat;
 use crate::message::{self, Message, Tables};
 use crate::networks::Networks;
 use crate::replica::Replica;
@@ -48,7 +48,7 @@ pub struct Client {
     site: Site,
     connection: Connection,
     networks: Networks,
-    heartbeat: Heartbeat,
+    heartbeat: ControllerHeartbeat,
     health: Option<Health>,
     is_synced: bool,
     /// Problems seen at the last tick. One is reported only if it persists, since most are transient steps of a normal
@@ -81,7 +81,7 @@ impl Client {
             site,
             connection: Connection::default(),
             networks: Networks::default(),
-            heartbeat: Heartbeat::default(),
+            heartbeat: ControllerHeartbeat::default(),
             health: None,
             is_synced: false,
             suspected: BTreeSet::new(),

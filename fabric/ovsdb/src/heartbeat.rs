@@ -31,14 +31,14 @@ enum Phase {
 
 /// The state of the controller heartbeat. It persists across connections.
 #[derive(Debug, Default)]
-pub(crate) struct Heartbeat {
+pub(crate) struct ControllerHeartbeat {
     phase: Phase,
     seconds_since_answer: Option<u32>,
     /// Time for which the controller has been without the southbound database, whose changes its answers then lack.
     seconds_cut_off: Option<u32>,
 }
 
-impl Heartbeat {
+impl ControllerHeartbeat {
     pub(crate) fn is_late(&self) -> bool {
         self.is_older_than(LATE_SECONDS) || self.is_cut_off_for(LATE_SECONDS)
     }

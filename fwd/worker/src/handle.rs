@@ -176,9 +176,9 @@ impl Progress {
 
 /// Lets other threads watch a worker's progress without its handle.
 #[derive(Clone, Debug, Default)]
-pub struct Heartbeat(Arc<Shared>);
+pub struct WorkerMonitor(Arc<Shared>);
 
-impl Heartbeat {
+impl WorkerMonitor {
     /// Returns the start time of the worker's last iteration, in ticks of [`rte_rs::ticks`]; 0 before the first.
     pub fn last_iteration_at(&self) -> u64 {
         self.0.alive.load(Ordering::Relaxed)
@@ -345,8 +345,8 @@ impl WorkerHandle {
     }
 
     /// Returns a handle for detecting a stalled worker from another thread.
-    pub fn heartbeat(&self) -> Heartbeat {
-        Heartbeat(Arc::clone(&self.shared))
+    pub fn monitor(&self) -> WorkerMonitor {
+        WorkerMonitor(Arc::clone(&self.shared))
     }
 
     /// Whether the thread has exited, which it does only on request.

@@ -37,7 +37,7 @@ pub use backoff::Sharing;
 pub use capture::CaptureControl;
 pub use frame::MbufFrame;
 pub use handle::{
-    Heartbeat, Observation, Progress, SpawnError, Stopped, WorkerHandle, WorkerPlan, spawn,
+    Observation, Progress, SpawnError, Stopped, WorkerHandle, WorkerMonitor, WorkerPlan, spawn,
 };
 pub use links::{LinkChange, LinkMonitor, Links};
 pub use originate::{OriginateError, Originator};

@@ -254,12 +254,12 @@ pub enum DeviceError {
 
 /// Keeps a device started. Each queue holds a reference.
 #[derive(Debug)]
-pub(crate) struct Lease {
+pub(crate) struct RunningDevice {
     core: Arc<Core>,
     max_frame_len: u32,
 }
 
-impl Lease {
+impl RunningDevice {
     pub(crate) fn device(&self) -> EthDevId {
         self.core.id()
     }
@@ -285,43 +285,43 @@ impl Lease {
 #[derive(Debug)]
 struct Ethdev {
     core: Arc<Core>,
-    lease: Option<Arc<Lease>>,
+    running: Option<Arc<RunningDevice>>,
 }
 
 impl Ethdev {
     /// Hot-plugs a device.
     fn plug(eal: &Eal, spec: &DeviceSpec) -> Result<Self, DeviceError> {
-        Ok(Self { core: Arc::new(Core::plug(eal, spec)?), lease: None })
+        Ok(Self { core: Arc::new(Core::plug(eal, spec)?), running: None })
     }
 
     /// Configures and starts the device, which receives into buffers of `pool`. A backing kernel interface is brought
     /// up and given the MTU.
     fn start(&mut self, config: &DeviceConfig, pool: &Mempool) -> Result<Queues, DeviceError> {
-        if self.lease.is_some() {
+        if self.running.is_some() {
             return Err(DeviceError::Started { device: self.core.name().to_owned() });
         }
         let Started { layout, max_frame_len } = self.core.start(config, pool)?;
-        let lease = Arc::new(Lease { core: Arc::clone(&self.core), max_frame_len });
-        // SAFETY: the device is started with the queues of `layout` and stays so while a lease exists
+        let running = Arc::new(RunningDevice { core: Arc::clone(&self.core), max_frame_len });
+        // SAFETY: the device is started with the queues of `layout` and stays so while `running` exists
         // (see `stop` and `Core::drop`); it was stopped before, so no queue object existed.
-        let receive = |index| unsafe { RxQueue::new(&lease, index) };
-        // SAFETY: the device stays started with the queues of `layout` while a lease exists, and no other object for
+        let receive = |index| unsafe { RxQueue::new(&running, index) };
+        // SAFETY: the device stays started with the queues of `layout` while `running` exists, and no other object for
         // this queue exists. No two indexes have the same express queue.
-        let transmit = |index| unsafe { TxQueue::new(&lease, index, layout.express(index)) };
+        let transmit = |index| unsafe { TxQueue::new(&running, index, layout.express(index)) };
         let receive = (0..layout.receive_queues()).map(receive);
         let transmit = (0..layout.pairs()).map(transmit);
         let queues = Queues { receive: receive.collect(), transmit: transmit.collect() };
-        self.lease = Some(lease);
+        self.running = Some(running);
         Ok(queues)
     }
 
     /// Stops the device, which can be restarted. Fails unless every queue has been dropped.
     fn stop(&mut self) -> Result<(), DeviceError> {
-        let Some(lease) = self.lease.take() else { return Ok(()) };
-        match Arc::try_unwrap(lease) {
+        let Some(running) = self.running.take() else { return Ok(()) };
+        match Arc::try_unwrap(running) {
             Ok(_) => self.core.stop(),
-            Err(lease) => {
-                self.lease = Some(lease);
+            Err(running) => {
+                self.running = Some(running);
                 Err(DeviceError::QueuesInUse { device: self.core.name().to_owned() })
             }
         }

@@ -1,6 +1,6 @@
 //! Receive and transmit queues.
 
-use crate::device::Lease;
+use crate::device::RunningDevice;
 use crate::mbuf::{Mbuf, drain_raw, extend_from_raw};
 use crate::memif::driver as memif;
 use crate::{packet, vhost};
@@ -44,7 +44,7 @@ enum Transmit {
 struct RawQueue {
     fast_path: *const FastPath,
     index: u16,
-    lease: Arc<Lease>,
+    running: Arc<RunningDevice>,
     /// Whether to linearize received frames, because the driver chains frames that fit into one buffer.
     joins_frames: bool,
     verifies_checksums: bool,
@@ -58,18 +58,18 @@ struct RawQueue {
 unsafe impl Send for RawQueue {}
 
 impl RawQueue {
-    /// The queue `index` of the device that `lease` keeps started.
-    fn new(lease: &Arc<Lease>, index: u16) -> Self {
+    /// The queue `index` of the device that `running` keeps started.
+    fn new(running: &Arc<RunningDevice>, index: u16) -> Self {
         let table = (&raw const dpdk_sys::rte_eth_fp_ops).cast::<FastPath>();
         // SAFETY: the table has an entry for every device number that DPDK gives out.
-        let fast_path = unsafe { table.add(usize::from(lease.device().0)) };
+        let fast_path = unsafe { table.add(usize::from(running.device().0)) };
         Self {
             fast_path,
             index,
-            lease: Arc::clone(lease),
-            joins_frames: lease.chains_frames(),
-            verifies_checksums: lease.verifies_checksums(),
-            computes_checksums: lease.computes_checksums(),
+            running: Arc::clone(running),
+            joins_frames: running.chains_frames(),
+            verifies_checksums: running.verifies_checksums(),
+            computes_checksums: running.computes_checksums(),
             express: None,
         }
     }
@@ -78,14 +78,14 @@ impl RawQueue {
     #[inline]
     fn receive(&mut self, slots: &mut [MaybeUninit<*mut rte_mbuf>]) -> usize {
         let fast_path = self.fast_path;
-        // SAFETY: the entry is part of a static table. DPDK rewrites it only when the device stops, which `lease`
+        // SAFETY: the entry is part of a static table. DPDK rewrites it only when the device stops, which `running`
         // prevents, and on removal, with no-op functions.
         let function = unsafe { (*fast_path).rx_pkt_burst };
         let Some(function) = function else { return 0 };
-        // SAFETY: `fast_path` points into a static table, and `lease` keeps the device started, so the entry is valid.
+        // SAFETY: `fast_path` points into a static table, and `running` keeps the device started, so the entry is valid.
         let queues = unsafe { (*fast_path).rxq.data };
         let queue = queues.wrapping_add(usize::from(self.index));
-        // SAFETY: the device is started (`lease`), so its table of queues has this index.
+        // SAFETY: the device is started (`running`), so its table of queues has this index.
         let queue: *mut c_void = unsafe { *queue };
         #[expect(clippy::cast_possible_truncation, reason = "at most BURST")]
         let room = slots.len().min(BURST) as u16;
@@ -112,14 +112,14 @@ impl RawQueue {
     #[inline]
     unsafe fn transmit(&mut self, frames: &mut [*mut rte_mbuf]) -> usize {
         let fast_path = self.fast_path;
-        // SAFETY: the entry is part of a static table. DPDK rewrites it only when the device stops, which `lease`
+        // SAFETY: the entry is part of a static table. DPDK rewrites it only when the device stops, which `running`
         // prevents, and on removal, with no-op functions.
         let function = unsafe { (*fast_path).tx_pkt_burst };
         let Some(function) = function else { return 0 };
-        // SAFETY: `fast_path` points into a static table, and `lease` keeps the device started, so the entry is valid.
+        // SAFETY: `fast_path` points into a static table, and `running` keeps the device started, so the entry is valid.
         let queues = unsafe { (*fast_path).txq.data };
         let queue = queues.wrapping_add(usize::from(self.index));
-        // SAFETY: the device is started (`lease`), so its table of queues has this index.
+        // SAFETY: the device is started (`running`), so its table of queues has this index.
         let queue: *mut c_void = unsafe { *queue };
         #[expect(clippy::cast_possible_truncation, reason = "at most BURST")]
         let count = frames.len().min(BURST) as u16;
@@ -132,10 +132,10 @@ impl RawQueue {
 
 impl RxQueue {
     /// # Safety
-    /// Queue `index` is set up, the device is started and stays so while `lease` exists, and no
+    /// Queue `index` is set up, the device is started and stays so while `running` exists, and no
     /// other receive queue object has this index.
-    pub(crate) unsafe fn new(lease: &Arc<Lease>, index: u16) -> Self {
-        Self(Receive::Ethdev(RawQueue::new(lease, index)))
+    pub(crate) unsafe fn new(running: &Arc<RunningDevice>, index: u16) -> Self {
+        Self(Receive::Ethdev(RawQueue::new(running, index)))
     }
 
     pub(crate) const fn from_vhost(receiver: vhost::Receiver) -> Self {
@@ -211,12 +211,16 @@ impl RxQueue {
 
 impl TxQueue {
     /// # Safety
-    /// The queues `index` and `express` are set up, the device is started and stays so while `lease`
+    /// The queues `index` and `express` are set up, the device is started and stays so while `running`
     /// exists, and no other transmit queue object has either index.
-    pub(crate) unsafe fn new(lease: &Arc<Lease>, index: u16, express: Option<u16>) -> Self {
+    pub(crate) unsafe fn new(
+        running: &Arc<RunningDevice>,
+        index: u16,
+        express: Option<u16>,
+    ) -> Self {
         let express =
-            express.map(|index| Box::new(Self(Transmit::Ethdev(RawQueue::new(lease, index)))));
-        Self(Transmit::Ethdev(RawQueue { express, ..RawQueue::new(lease, index) }))
+            express.map(|index| Box::new(Self(Transmit::Ethdev(RawQueue::new(running, index)))));
+        Self(Transmit::Ethdev(RawQueue { express, ..RawQueue::new(running, index) }))
     }
 
     pub(crate) const fn from_vhost(sender: vhost::Sender) -> Self {
@@ -267,7 +271,7 @@ impl TxQueue {
     #[inline]
     pub fn max_frame_len(&self) -> u32 {
         match &self.0 {
-            Transmit::Ethdev(queue) => queue.lease.max_frame_len(),
+            Transmit::Ethdev(queue) => queue.running.max_frame_len(),
             Transmit::Memif(queue) => queue.max_frame_len,
             Transmit::Vhost(sender) => sender.max_frame_len(),
             Transmit::Packet(sender) => sender.max_frame_len(),

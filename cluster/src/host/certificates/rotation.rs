@@ -198,8 +198,8 @@ fn install(shared: &Shared, trust: &Trust, agreed: &CaState) -> Result<(), Failu
     }
     api_server::leave_retired_ca(shared, &keys, &agreed.retired)?;
     trust.reload(|key| {
-        if let Some(leases) = shared.leases.get() {
-            leases.send(Command::Rekey(Box::new(key.clone())));
+        if let Some(heartbeat_thread) = shared.heartbeat_thread.get() {
+            heartbeat_thread.send(Command::Rekey(Box::new(key.clone())));
         }
     })
 }

@@ -312,7 +312,11 @@ impl Supervisor {
         tasks.spawn(registration::advertise(self.shared.clone(), node.clone(), identity));
         tasks.spawn(renewal::run(self.shared.clone(), identity, transport.clone()));
         tasks.spawn(rotation::run(self.shared.clone(), identity, transport));
-        tasks.spawn(drained::run(node.clone(), identity, self.shared.leases.get().cloned()));
+        tasks.spawn(drained::run(
+            node.clone(),
+            identity,
+            self.shared.heartbeat_thread.get().cloned(),
+        ));
         tracing::info!(cluster = %identity.cluster, member = %identity.node, "the cluster node is running");
         Ok(Running { node, since: Instant::now(), _tasks: tasks })
     }
@@ -320,8 +324,8 @@ impl Supervisor {
     fn spawn_member_tasks(&mut self, identity: Identity) {
         let (shared, tasks) = (&self.shared, &mut self.member_tasks);
         let transport: Arc<dyn Transport> = self.transport.clone();
-        if let Some(leases) = shared.leases.get() {
-            tasks.spawn(coordinator::run(shared.clone(), identity, leases.clone()));
+        if let Some(heartbeat_thread) = shared.heartbeat_thread.get() {
+            tasks.spawn(coordinator::run(shared.clone(), identity, heartbeat_thread.clone()));
         }
         tasks.spawn(gossip::run(shared.clone(), identity, transport.clone()));
         tasks.spawn(diskless::run(shared.clone(), Diskless { identity, transport }));

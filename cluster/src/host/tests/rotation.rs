@@ -157,7 +157,7 @@ async fn offline_member_blocks_each_rotation_phase_until_it_returns() {
     assert_eq!(trusted(&c), trusted(a));
     // All members must hear each other's heartbeats, whether they got the new key by a restart or while running.
     let hears_all = |host: &Host| {
-        let seen = host.cluster().leases().unwrap().overview();
+        let seen = host.cluster().heartbeat_thread().unwrap().overview();
         seen.view.values().filter(|peer| peer.is_alive).count() == 3
     };
     until("heartbeats among all", || hears_all(a) && hears_all(b) && hears_all(&c)).await;

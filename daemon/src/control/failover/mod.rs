@@ -48,7 +48,7 @@ impl FailoverDriver {
             shared: Arc::clone(shared),
             keeper: Arc::clone(&keeper),
             images: publisher.images(),
-            workers: publisher.workers().iter().map(WorkerHandle::heartbeat).collect(),
+            workers: publisher.workers().iter().map(WorkerHandle::monitor).collect(),
             announcer: Announcer::new(Arc::clone(shared), protocol),
             is_stopping: AtomicBool::new(false),
         });

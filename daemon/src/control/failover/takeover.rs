@@ -11,7 +11,7 @@ use std::time::Duration;
 use bridge_model::compile::FailedOver;
 use failover::gateway::{self, Action, Event, Gateway};
 use fwd::Image;
-use fwd_worker::{Heartbeat, Progress};
+use fwd_worker::{Progress, WorkerMonitor};
 use parking_lot::Mutex;
 
 use super::announcements::Announcer;
@@ -24,7 +24,7 @@ const POLL: Duration = Duration::from_micros(100);
 /// Publishes images to the workers. Lock order: after the learner's lock, before the gateway's.
 pub(in crate::control) struct Images {
     pub(in crate::control) mailboxes: fwd::Publisher,
-    workers: Vec<Heartbeat>,
+    workers: Vec<WorkerMonitor>,
     /// The newest image as compiled, without any fail-over applied. `None` for the first image, which has no leases and
     /// so no standby entries.
     newest: Option<Arc<Image>>,
@@ -34,7 +34,7 @@ pub(in crate::control) struct Images {
 impl Images {
     pub(in crate::control) const fn new(
         mailboxes: fwd::Publisher,
-        workers: Vec<Heartbeat>,
+        workers: Vec<WorkerMonitor>,
         keeper: Arc<LeaseKeeper>,
     ) -> Self {
         Self { mailboxes, workers, newest: None, keeper }
@@ -71,7 +71,7 @@ impl Images {
     }
 
     fn unpark_workers(&self) {
-        self.workers.iter().for_each(Heartbeat::unpark);
+        self.workers.iter().for_each(WorkerMonitor::unpark);
     }
 }
 
@@ -79,12 +79,12 @@ impl Images {
 pub(super) struct Marks(Vec<Progress>);
 
 impl Marks {
-    pub(super) fn new(workers: &[Heartbeat]) -> Self {
-        Self(workers.iter().map(Heartbeat::mark).collect())
+    pub(super) fn new(workers: &[WorkerMonitor]) -> Self {
+        Self(workers.iter().map(WorkerMonitor::mark).collect())
     }
 
     /// Whether every worker has emptied its queues since the snapshot.
-    pub(super) fn are_passed(&self, workers: &[Heartbeat]) -> bool {
+    pub(super) fn are_passed(&self, workers: &[WorkerMonitor]) -> bool {
         workers.iter().zip(&self.0).all(|(worker, mark)| worker.progress().is_past(*mark))
     }
 }
@@ -94,7 +94,7 @@ pub(super) struct Common {
     pub(super) shared: Arc<Shared>,
     pub(super) keeper: Arc<LeaseKeeper>,
     pub(super) images: Arc<Mutex<Images>>,
-    pub(super) workers: Vec<Heartbeat>,
+    pub(super) workers: Vec<WorkerMonitor>,
     pub(super) announcer: Announcer,
     pub(super) is_stopping: AtomicBool,
 }

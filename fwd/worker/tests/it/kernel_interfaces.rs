@@ -85,12 +85,12 @@ fn idle_workers_park_even_if_an_interface_is_down() {
 #[test]
 fn parked_workers_forward_frames_and_pass_marks() {
     let (_env, mut gateway, [mut up0, mut vm1, _vm2]) = parking_gateway();
-    let heartbeat = gateway.workers[1].heartbeat();
+    let monitor = gateway.workers[1].monitor();
     wait_until_parked(&mut gateway);
 
     up0.send(&frame(0xff, 1, Some(10), 0));
     vm1.expect(&frame(0xff, 1, None, 0));
     wait_until_parked(&mut gateway);
-    let mark = heartbeat.mark();
-    gateway.wait(|_| heartbeat.progress().is_past(mark));
+    let mark = monitor.mark();
+    gateway.wait(|_| monitor.progress().is_past(mark));
 }

@@ -282,7 +282,7 @@ impl Core {
         }
         let id = self.id.0;
         // SAFETY: the device is plugged while `self` exists, and no queue of it exists any more: the
-        // caller held the only lease.
+        // caller held the only reference to its `RunningDevice`.
         let code = self.tear_down(move || unsafe { dpdk_sys::rte_eth_dev_stop(id) });
         if let Some(nic) = self.nic() {
             nic.after_stop(self);
