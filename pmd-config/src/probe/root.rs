@@ -67,11 +67,6 @@ impl Root {
         access(&self.path(path), AccessFlags::R_OK | AccessFlags::W_OK).is_ok()
     }
 
-    /// Whether this process may read `path`.
-    pub fn may_read(&self, path: impl AsRef<Path>) -> bool {
-        access(&self.path(path), AccessFlags::R_OK).is_ok()
-    }
-
     /// Whether this process may create files in `folder`.
     pub fn may_make_files(&self, folder: impl AsRef<Path>) -> bool {
         let path = self.path(folder);
