@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use bridge_model::types::UnderlayId;
+use super::net::LinkAddress;
 
 /// `ANNOUNCE_NUM` and `ANNOUNCE_INTERVAL` of RFC 5227 section 1.1.
 const ARP_ANNOUNCEMENTS: (u8, Duration) = (2, Duration::from_secs(2));
@@ -22,7 +22,7 @@ const DEFEND_INTERVAL: Duration = Duration::from_secs(10);
 /// The addresses that this host answers for itself.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Announcer {
-    addresses: BTreeMap<(UnderlayId, IpAddr), Address>,
+    addresses: BTreeMap<LinkAddress, Address>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -50,28 +50,28 @@ const fn plan(ip: IpAddr) -> (u8, Duration) {
 }
 
 impl Announcer {
-    pub(super) fn insert(&mut self, key: (UnderlayId, IpAddr), address: Address) {
+    pub(super) fn insert(&mut self, key: LinkAddress, address: Address) {
         self.addresses.insert(key, address);
     }
 
-    pub(super) fn take(&mut self, key: (UnderlayId, IpAddr)) -> Option<Address> {
+    pub(super) fn take(&mut self, key: LinkAddress) -> Option<Address> {
         self.addresses.remove(&key)
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&(UnderlayId, IpAddr), &Address)> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&LinkAddress, &Address)> {
         self.addresses.iter()
     }
 
     /// Handles the timer of an address, after it was announced. Returns the next deadline.
-    pub(super) fn tick(&mut self, now: Duration, key: (UnderlayId, IpAddr)) -> Option<Duration> {
+    pub(super) fn tick(&mut self, now: Duration, key: LinkAddress) -> Option<Duration> {
         let address = self.addresses.get_mut(&key)?;
         address.left = address.left.saturating_sub(1);
-        address.due = (address.left > 0).then(|| now + plan(key.1).1);
+        address.due = (address.left > 0).then(|| now + plan(key.ip).1);
         address.due
     }
 
     /// Records that another host uses our address. Returns whether to report that and announce the address again.
-    pub(super) fn conflict(&mut self, now: Duration, key: (UnderlayId, IpAddr)) -> bool {
+    pub(super) fn conflict(&mut self, now: Duration, key: LinkAddress) -> bool {
         let Some(address) = self.addresses.get_mut(&key) else { return false };
         let is_over = |last: Duration| now.saturating_sub(last) >= DEFEND_INTERVAL;
         let is_due = address.conflict.is_none_or(is_over);

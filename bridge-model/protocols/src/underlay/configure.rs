@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use bridge_model::compile::{PeerTable, UnderlayTable};
+use bridge_model::compile::{PathTable, PeerTable, UnderlayTable};
 use bridge_model::types::{MacAddr, Name, UnderlayId};
 use wire::inner::FIRST_SOURCE_PORT;
 
@@ -14,7 +14,7 @@ use super::announce::{Address, Announcer};
 use super::liveness::Watch;
 use super::multipath::min_ping_interval;
 use super::neighbor::Neighbor;
-use super::net::{Link, LinkKey, Owner};
+use super::net::{Link, LinkAddress, LinkKey, Owner};
 use super::peer::Peer;
 use super::{Action, Machine, Timer};
 
@@ -61,8 +61,9 @@ impl Machine {
         let Some(link) = self.net.link(id).filter(|link| link.has_carrier) else { return };
         if link.owner == Owner::Us {
             for ip in link.addresses.iter().map(ipnet::IpNet::addr) {
-                self.announcer.insert((id, ip), Address::new(now, ip));
-                self.schedule.set(Timer::Announce(id, ip), Some(now));
+                let key = LinkAddress { link: id, ip };
+                self.announcer.insert(key, Address::new(now, ip));
+                self.schedule.set(Timer::Announce(key), Some(now));
             }
         }
         self.rejoin_groups(now, id);
@@ -134,30 +135,31 @@ impl Machine {
         let mut old = std::mem::take(&mut self.net.neighbors);
         let paths = table.peers.iter().flat_map(|peer| peer.paths.iter().map(move |p| (peer, p)));
         let routed = paths.filter(|(peer, path)| path.next_hop != peer.remote);
-        self.net.routers = routed.map(|(_, path)| (path.link, path.next_hop)).collect();
+        self.net.routers = routed.map(|(_, path)| LinkAddress::of(path)).collect();
         for path in table.peers.iter().flat_map(|peer| &peer.paths) {
-            let key = (path.link, path.next_hop);
+            let key = LinkAddress::of(path);
             let Some(link) = self.net.link(path.link) else { continue };
             if self.net.neighbors.contains_key(&key) {
                 continue;
             }
             let has_carrier = link.has_carrier;
             let old_link = old_links.get(&link.key);
-            let known = old_link.and_then(|old_link| old.remove(&(old_link.id, path.next_hop)));
+            let known =
+                old_link.and_then(|old_link| old.remove(&LinkAddress { link: old_link.id, ..key }));
             let stays = old_link.is_some_and(|old| old.has_carrier == has_carrier);
             let neighbor = match known {
                 Some(neighbor) if stays => neighbor,
                 known => {
                     // Discard the known MAC, because a link that was down may now lead to another network.
                     if known.is_some_and(|known| known.mac().is_some()) {
-                        let (link, next_hop) = key;
+                        let PathTable { link, next_hop } = *path;
                         self.net.actions.push_back(Action::Unresolved { link, next_hop });
                     }
                     if has_carrier { Neighbor::new(now) } else { Neighbor::unplugged(now) }
                 }
             };
             if let Some(mac) = neighbor.mac() {
-                let (link, next_hop) = key;
+                let PathTable { link, next_hop } = *path;
                 self.net.actions.push_back(Action::Resolved { link, next_hop, mac });
             }
             self.net.neighbors.insert(key, neighbor);
@@ -176,13 +178,14 @@ impl Machine {
                     && old.has_carrier == link.has_carrier
             });
             for ip in link.addresses.iter().map(ipnet::IpNet::addr) {
-                let known = old_link.and_then(|old_link| old.take((old_link.id, ip)));
+                let known =
+                    old_link.and_then(|old_link| old.take(LinkAddress { link: old_link.id, ip }));
                 let address = match known {
                     Some(address) if stays => address,
                     _ if link.owner == Owner::Us && link.has_carrier => Address::new(now, ip),
                     _ => Address::default(),
                 };
-                new.insert((link.id, ip), address);
+                new.insert(LinkAddress { link: link.id, ip }, address);
             }
         }
         self.announcer = new;
@@ -257,12 +260,12 @@ impl Machine {
         self.schedule.set(Timer::Reach, self.reach.due);
         self.schedule.set(Timer::Ping, self.pings.due());
         self.schedule_memberships();
-        for ((link, ip), address) in self.announcer.iter() {
-            self.schedule.set(Timer::Announce(*link, *ip), address.due());
+        for (key, address) in self.announcer.iter() {
+            self.schedule.set(Timer::Announce(*key), address.due());
         }
-        for ((link, ip), neighbor) in &self.net.neighbors {
-            self.schedule.set(Timer::Neighbor(*link, *ip), neighbor.due());
-            self.schedule.set(Timer::NextHop(*link, *ip), neighbor.watch.map(|watch| watch.due()));
+        for (key, neighbor) in &self.net.neighbors {
+            self.schedule.set(Timer::Neighbor(*key), neighbor.due());
+            self.schedule.set(Timer::NextHop(*key), neighbor.watch.map(|watch| watch.due()));
         }
         for (index, peer) in self.peers.iter().enumerate() {
             let due = peer.watch.as_ref().and_then(Watch::due);

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use bridge_model::compile::{Encapsulation, PathTable, UnderlayTable};
 use bridge_model::topology::Route;
-use bridge_model::types::{MacAddr, UnderlayId};
+use bridge_model::types::MacAddr;
 use wire::host_message::{self, Carrier, DEFAULT_PORT};
 use wire::ip::{Datagram, Packet, is_host_address};
 
 use super::discovery::Recipient;
-use super::net::LinkKey;
+use super::net::{LinkAddress, LinkKey};
 use super::{Action, Machine};
 
 /// Maximum number of next hops that are resolved for messages only.
@@ -87,7 +87,7 @@ impl Machine {
             let from = vtep.or_else(|| self.net.link(path.link)?.source_for(to));
             let packet = from.and_then(|from| host_message::build((from, to), carrier, payload));
             let Some(packet) = packet else { continue };
-            if self.net.neighbors.contains_key(&(path.link, path.next_hop)) {
+            if self.net.neighbors.contains_key(&LinkAddress::of(path)) {
                 self.net.send_packet(path, &packet);
             } else {
                 self.resolve_and_send(now, path, packet);
@@ -99,7 +99,8 @@ impl Machine {
     /// routers are the last resort.
     fn route_or_routers(&self, to: IpAddr) -> Vec<PathTable> {
         let paths = self.route(to, &[]);
-        let routers = self.net.routers.iter().map(|&(link, next_hop)| PathTable { link, next_hop });
+        let routers =
+            self.net.routers.iter().map(|to| PathTable { link: to.link, next_hop: to.ip });
         if paths.is_empty() { routers.collect() } else { paths }
     }
 
@@ -158,7 +159,7 @@ impl Machine {
     pub(super) fn message_hop_resolved(
         &mut self,
         now: Duration,
-        (link, ip): (UnderlayId, IpAddr),
+        LinkAddress { link, ip }: LinkAddress,
         mac: MacAddr,
     ) {
         let key = self.net.link(link).map(|link| (link.key, ip));

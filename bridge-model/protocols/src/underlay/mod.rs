@@ -62,7 +62,7 @@ use echo::Responders;
 use liveness::Verdict;
 use membership::Membership;
 use messages::Messages;
-use net::Net;
+use net::{LinkAddress, Net};
 use peer::Peer;
 use ping::Pings;
 use random::Random;
@@ -195,11 +195,11 @@ enum Timer {
     /// solicitations to them.
     Membership(UnderlayId, IpFamily),
     /// The next announcement of an address.
-    Announce(UnderlayId, IpAddr),
+    Announce(LinkAddress),
     /// The next solicitation of a neighbour.
-    Neighbor(UnderlayId, IpAddr),
+    Neighbor(LinkAddress),
     /// The next check of a watched next hop.
-    NextHop(UnderlayId, IpAddr),
+    NextHop(LinkAddress),
     /// The BFD session of a peer.
     Watch(usize),
     /// The next pings on the paths of a peer, or the end of a path's hold-down.
@@ -247,13 +247,13 @@ impl Machine {
         while let Some(timer) = self.schedule.pop(now) {
             let next = match timer {
                 Timer::Membership(link, family) => self.membership_tick(now, (link, family)),
-                Timer::Announce(link, ip) => self.announce(now, (link, ip)),
-                Timer::Neighbor(link, ip) => self.change_next_hop(now, (link, ip), |machine| {
-                    machine.net.neighbor_tick(now, (link, ip), &mut machine.random)
+                Timer::Announce(key) => self.announce(now, key),
+                Timer::Neighbor(key) => self.change_next_hop(now, key, |machine| {
+                    machine.net.neighbor_tick(now, key, &mut machine.random)
                 }),
-                Timer::NextHop(link, ip) => self.change_next_hop(now, (link, ip), |machine| {
-                    machine.check_next_hop(now, (link, ip))
-                }),
+                Timer::NextHop(key) => {
+                    self.change_next_hop(now, key, |machine| machine.check_next_hop(now, key))
+                }
                 Timer::Watch(peer) => self.watch_tick(now, peer),
                 Timer::Probe(peer) => self.probe_tick(now, peer),
                 Timer::Path(peer, path) => self.path_tick(now, peer, path),
@@ -288,7 +288,7 @@ impl Machine {
 
     /// All next hops, by link and address.
     pub fn neighbors(&self) -> impl Iterator<Item = NeighborView> {
-        self.net.neighbors.iter().map(|((link, ip), neighbor)| neighbor.view(*link, *ip))
+        self.net.neighbors.iter().map(|(key, neighbor)| neighbor.view(key.link, key.ip))
     }
 
     /// All peers, in the order of the table.
@@ -296,9 +296,9 @@ impl Machine {
         self.peers.iter().map(Peer::view)
     }
 
-    fn announce(&mut self, now: Duration, key: (UnderlayId, IpAddr)) -> Option<Duration> {
-        let announcement = discovery::announcement(self.net.link(key.0)?, key.1);
-        self.net.send(key.0, announcement);
+    fn announce(&mut self, now: Duration, key: LinkAddress) -> Option<Duration> {
+        let announcement = discovery::announcement(self.net.link(key.link)?, key.ip);
+        self.net.send(key.link, announcement);
         self.announcer.tick(now, key)
     }
 
@@ -307,10 +307,10 @@ impl Machine {
     fn change_next_hop<T>(
         &mut self,
         now: Duration,
-        (link, next_hop): (UnderlayId, IpAddr),
+        next_hop: LinkAddress,
         change: impl FnOnce(&mut Self) -> T,
     ) -> T {
-        let table = PathTable { link, next_hop };
+        let table = PathTable { link: next_hop.link, next_hop: next_hop.ip };
         let status = |net: &Net| (net.is_resolved(&table), net.is_silent(&table));
         let before = status(&self.net);
         let result = change(self);
@@ -361,10 +361,10 @@ impl Machine {
                 }
                 // The path may be at fault, so its next hops are probed.
                 for path in &peer.paths {
-                    let key = (path.table.link, path.table.next_hop);
+                    let key = LinkAddress::of(&path.table);
                     let Some(neighbor) = self.net.neighbors.get_mut(&key) else { continue };
                     neighbor.suspect(now);
-                    self.schedule.set(Timer::Neighbor(key.0, key.1), neighbor.due());
+                    self.schedule.set(Timer::Neighbor(key), neighbor.due());
                 }
             }
         }

@@ -20,6 +20,20 @@ use super::random::Random;
 /// Identifies a link by its interface and VLAN, independent of its index in a table.
 pub(super) type LinkKey = (InterfaceId, Option<VlanId>);
 
+/// An IP address on a link: that of a next hop, or one of this host's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct LinkAddress {
+    pub(super) link: UnderlayId,
+    pub(super) ip: IpAddr,
+}
+
+impl LinkAddress {
+    /// The next hop of a path.
+    pub(super) const fn of(path: &PathTable) -> Self {
+        Self { link: path.link, ip: path.next_hop }
+    }
+}
+
 /// The stack that answers for the addresses of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Owner {
@@ -92,9 +106,9 @@ pub(super) struct Net {
     /// The links, indexed by [`UnderlayId`].
     pub(super) links: Vec<Link>,
     /// The neighbour cache. It holds only the next hops of the peers' paths, so that received traffic cannot grow it.
-    pub(super) neighbors: BTreeMap<(UnderlayId, IpAddr), Neighbor>,
+    pub(super) neighbors: BTreeMap<LinkAddress, Neighbor>,
     /// The next hops that are routers: they lead to a peer with another address.
-    pub(super) routers: BTreeSet<(UnderlayId, IpAddr)>,
+    pub(super) routers: BTreeSet<LinkAddress>,
     pub(super) actions: VecDeque<Action>,
     /// The trailer to append to BFD packets sent to other Sluice hosts.
     pub(super) trailer: Option<Trailer>,
@@ -120,13 +134,13 @@ impl Net {
 
     /// Whether the next hop of a path has stopped answering.
     pub(super) fn is_silent(&self, path: &PathTable) -> bool {
-        self.neighbors.get(&(path.link, path.next_hop)).is_some_and(Neighbor::is_silent)
+        self.neighbors.get(&LinkAddress::of(path)).is_some_and(Neighbor::is_silent)
     }
 
     /// The MAC that frames for a path are sent to.
     pub(super) fn address(&self, path: &PathTable) -> Option<MacAddr> {
         self.link(path.link).filter(|link| link.has_carrier)?;
-        self.neighbors.get(&(path.link, path.next_hop))?.mac()
+        self.neighbors.get(&LinkAddress::of(path))?.mac()
     }
 
     /// Sends an IP packet on a path. Returns false if its next hop is not resolved.
@@ -148,11 +162,11 @@ impl Net {
     pub(super) fn neighbor_tick(
         &mut self,
         now: Duration,
-        (link, ip): (UnderlayId, IpAddr),
+        key @ LinkAddress { link, ip }: LinkAddress,
         random: &mut Random,
     ) -> Option<Duration> {
-        let link_load = self.link_load((link, ip));
-        let neighbor = self.neighbors.get_mut(&(link, ip))?;
+        let link_load = self.link_load(key);
+        let neighbor = self.neighbors.get_mut(&key)?;
         let tick = neighbor.tick(now, link_load, random);
         let due = neighbor.due();
         if tick.is_lost {
@@ -164,12 +178,12 @@ impl Net {
 
     /// Counts the next hops that share the solicitation rate limit with a failed one. Routers are exempt: there are
     /// few, and many tunnels depend on each.
-    fn link_load(&self, key: (UnderlayId, IpAddr)) -> LinkLoad {
+    fn link_load(&self, key: LinkAddress) -> LinkLoad {
         let mut link_load = LinkLoad::default();
         if self.neighbors.get(&key).is_some_and(Neighbor::has_failed)
             && !self.routers.contains(&key)
         {
-            for (_, neighbor) in self.neighbors.iter().filter(|((link, _), _)| *link == key.0) {
+            for (_, neighbor) in self.neighbors.iter().filter(|(other, _)| other.link == key.link) {
                 link_load.next_hops += 1;
                 link_load.failed += u32::from(neighbor.has_failed());
             }
@@ -189,11 +203,11 @@ impl Net {
     pub(super) fn record_neighbor(
         &mut self,
         now: Duration,
-        (link, ip): (UnderlayId, IpAddr),
+        key @ LinkAddress { link, ip }: LinkAddress,
         info: &NeighborInfo,
         random: &mut Random,
     ) -> bool {
-        let Some(neighbor) = self.neighbors.get_mut(&(link, ip)) else { return false };
+        let Some(neighbor) = self.neighbors.get_mut(&key) else { return false };
         let Some(mac) = neighbor.record_message(now, info, random) else { return false };
         self.actions.push_back(Action::Resolved { link, next_hop: ip, mac });
         true

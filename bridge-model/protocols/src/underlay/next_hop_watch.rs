@@ -13,6 +13,7 @@ use bridge_model::types::{MacAddr, UnderlayId};
 
 use super::Machine;
 use super::discovery::Recipient;
+use super::net::LinkAddress;
 
 /// The interval between two checks of a router, and of the peers on a link that has few.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -72,9 +73,9 @@ impl Machine {
             if count <= MAX_PEERS {
                 let interval = INTERVAL.max(GAP * count);
                 let turns = addresses.into_iter().zip(1_u32..);
-                plans.extend(
-                    turns.map(|(ip, turn)| ((link, ip), (interval, interval * turn / count))),
-                );
+                plans.extend(turns.map(|(ip, turn)| {
+                    (LinkAddress { link, ip }, (interval, interval * turn / count))
+                }));
             }
         }
         plans.extend(self.net.routers.iter().map(|router| (*router, (INTERVAL, INTERVAL))));
@@ -88,15 +89,11 @@ impl Machine {
     }
 
     /// Sends the next check of a next hop, and returns the time of the one after.
-    pub(super) fn check_next_hop(
-        &mut self,
-        now: Duration,
-        (link, ip): (UnderlayId, IpAddr),
-    ) -> Option<Duration> {
-        let neighbor = self.net.neighbors.get_mut(&(link, ip))?;
+    pub(super) fn check_next_hop(&mut self, now: Duration, key: LinkAddress) -> Option<Duration> {
+        let neighbor = self.net.neighbors.get_mut(&key)?;
         let (recipient, due) = (neighbor.check(now), neighbor.watch?.due);
         if let Some(recipient) = recipient {
-            self.net.solicit(link, ip, recipient);
+            self.net.solicit(key.link, key.ip, recipient);
         }
         Some(due)
     }

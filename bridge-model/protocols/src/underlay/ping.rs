@@ -13,7 +13,7 @@ use wire::ip::Packet;
 
 use super::discovery::Recipient;
 use super::echo;
-use super::net::{LinkKey, Net};
+use super::net::{LinkAddress, LinkKey, Net};
 use super::path_mtu::Ping;
 use super::quote::Quote;
 use super::{Action, Machine, Timer};
@@ -166,7 +166,7 @@ impl Pings {
     pub(super) fn hop_resolved(
         &mut self,
         now: Duration,
-        (link, ip): (UnderlayId, IpAddr),
+        LinkAddress { link, ip }: LinkAddress,
         mac: MacAddr,
         net: &mut Net,
     ) {

@@ -4,12 +4,10 @@
 //! Most replies come from the [watch of next hops](super::next_hop_watch). That slows down with their number and skips
 //! peers with BFD, so the test sends solicitations of its own after a second without any reply.
 
-use std::net::IpAddr;
 use std::time::Duration;
 
-use bridge_model::types::UnderlayId;
-
 use super::discovery::Recipient;
+use super::net::LinkAddress;
 use super::peer::Peer;
 use super::{Machine, Timer};
 
@@ -28,12 +26,12 @@ pub(super) struct Reach {
     pub(super) due: Option<Duration>,
     last_reply: Option<Duration>,
     /// The next hop that replied last or, if `is_retrying`, the one that was solicited last.
-    cursor: Option<(UnderlayId, IpAddr)>,
+    cursor: Option<LinkAddress>,
     is_retrying: bool,
 }
 
 impl Reach {
-    pub(super) const fn record_reply(&mut self, now: Duration, next_hop: (UnderlayId, IpAddr)) {
+    pub(super) const fn record_reply(&mut self, now: Duration, next_hop: LinkAddress) {
         (self.last_reply, self.cursor, self.is_retrying) = (Some(now), Some(next_hop), false);
     }
 }
@@ -75,9 +73,9 @@ impl Machine {
         let ahead = known.clone().filter(|(key, _)| is_ahead(*key));
         let in_turn = ahead.chain(known.filter(|(key, _)| !is_ahead(*key)));
         let batch: Vec<_> = in_turn.take(if is_retrying { BATCH } else { 1 }).collect();
-        for ((link, ip), mac) in batch {
-            self.net.solicit(link, ip, Recipient::Neighbor(mac));
-            (self.reach.cursor, self.reach.is_retrying) = (Some((link, ip)), true);
+        for (key, mac) in batch {
+            self.net.solicit(key.link, key.ip, Recipient::Neighbor(mac));
+            (self.reach.cursor, self.reach.is_retrying) = (Some(key), true);
         }
     }
 }

@@ -19,7 +19,7 @@ use wire::neighbor::{
 };
 
 use super::discovery::NeighborMessage;
-use super::net::Owner;
+use super::net::{LinkAddress, Owner};
 use super::quote::{Quote, Quoted};
 use super::{Action, Machine, PingOutcome, Timer, discovery};
 
@@ -92,20 +92,21 @@ impl Machine {
                 // that defends the address.
                 return;
             }
+            let key = LinkAddress { link, ip };
             if let Some(mac) = info.mac {
-                self.message_hop_resolved(now, (link, ip), mac);
-                self.pings.hop_resolved(now, (link, ip), mac, &mut self.net);
+                self.message_hop_resolved(now, key, mac);
+                self.pings.hop_resolved(now, key, mac, &mut self.net);
             }
-            let is_new = self.change_next_hop(now, (link, ip), |machine| {
-                machine.net.record_neighbor(now, (link, ip), &info, &mut machine.random)
+            let is_new = self.change_next_hop(now, key, |machine| {
+                machine.net.record_neighbor(now, key, &info, &mut machine.random)
             });
-            let due = self.net.neighbors.get(&(link, ip)).and_then(super::neighbor::Neighbor::due);
-            self.schedule.set(Timer::Neighbor(link, ip), due);
+            let due = self.net.neighbors.get(&key).and_then(super::neighbor::Neighbor::due);
+            self.schedule.set(Timer::Neighbor(key), due);
             if is_new {
                 self.wake(now, link, ip);
             }
-            if info.solicited && self.net.neighbors.contains_key(&(link, ip)) {
-                self.reach.record_reply(now, (link, ip));
+            if info.solicited && self.net.neighbors.contains_key(&key) {
+                self.reach.record_reply(now, key);
             }
             if is_new && info.solicited {
                 self.retry_all(now, link);
@@ -119,7 +120,7 @@ impl Machine {
     /// Handles another host's use of one of our addresses (RFC 5227 section 2.4). We keep the address, as a server
     /// must, and defend it at most every ten seconds.
     fn conflict(&mut self, now: Duration, link: UnderlayId, address: IpAddr, mac: MacAddr) {
-        if !self.announcer.conflict(now, (link, address)) {
+        if !self.announcer.conflict(now, LinkAddress { link, ip: address }) {
             return;
         }
         self.net.actions.push_back(Action::Conflict { link, address, mac });
@@ -135,19 +136,20 @@ impl Machine {
         let paths = peer.into_iter().flat_map(|peer| &peer.paths).map(|path| &path.table);
         let next_hops = paths.filter(|path| path.link == link).map(|path| path.next_hop);
         for next_hop in std::iter::once(ip).chain(next_hops) {
-            let Some(neighbor) = self.net.neighbors.get_mut(&(link, next_hop)) else { continue };
+            let key = LinkAddress { link, ip: next_hop };
+            let Some(neighbor) = self.net.neighbors.get_mut(&key) else { continue };
             neighbor.retry(now);
-            self.schedule.set(Timer::Neighbor(link, next_hop), neighbor.due());
+            self.schedule.set(Timer::Neighbor(key), neighbor.due());
         }
     }
 
     /// Solicits all failed next hops of a link early. Called when one has recovered without announcing itself, which
     /// suggests that the fault was in the network and the others are back too.
     fn retry_all(&mut self, now: Duration, link: UnderlayId) {
-        for ((on, ip), neighbor) in &mut self.net.neighbors {
-            if *on == link && neighbor.has_failed() {
+        for (key, neighbor) in &mut self.net.neighbors {
+            if key.link == link && neighbor.has_failed() {
                 neighbor.retry(now);
-                self.schedule.set(Timer::Neighbor(link, *ip), neighbor.due());
+                self.schedule.set(Timer::Neighbor(*key), neighbor.due());
             }
         }
     }
