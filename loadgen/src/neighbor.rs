@@ -27,7 +27,7 @@ impl Tunnel {
     /// Builds an ARP request or neighbour solicitation for the remote address.
     pub fn solicitation(&self) -> NeighborFrame {
         match (self.ours, self.theirs) {
-            (IpAddr::V4(ours), IpAddr::V4(theirs)) => self.arp((ours, theirs), None),
+            (IpAddr::V4(ours), IpAddr::V4(theirs)) => self.arp(ours, theirs, None),
             (IpAddr::V6(source), IpAddr::V6(target)) => {
                 let destination = solicited_node(target);
                 let message = Discovery {
@@ -57,7 +57,7 @@ impl Tunnel {
                 let is_ours = (arp.target_ipv4_addr(), arp.sender_ipv4_addr()) == (ours, theirs);
                 is_ours.then(|| NeighborMessage {
                     remote_mac: Some(sender),
-                    reply: is_request.then(|| self.arp((ours, theirs), Some(sender))),
+                    reply: is_request.then(|| self.arp(ours, theirs, Some(sender))),
                 })
             }
             (IpAddr::V6(ours), IpAddr::V6(theirs)) => {
@@ -67,7 +67,7 @@ impl Tunnel {
                 let is_ours = target == if is_advertisement { theirs } else { ours };
                 is_ours.then(|| NeighborMessage {
                     remote_mac: (is_advertisement || source == theirs).then_some(sender),
-                    reply: (!is_advertisement).then(|| self.advertisement((ours, source), sender)),
+                    reply: (!is_advertisement).then(|| self.advertisement(ours, source, sender)),
                 })
             }
             _ => None,
@@ -75,7 +75,7 @@ impl Tunnel {
     }
 
     /// Builds an ARP reply to `asker`, or else a request.
-    fn arp(&self, (ours, theirs): (Ipv4Addr, Ipv4Addr), asker: Option<MacAddr>) -> NeighborFrame {
+    fn arp(&self, ours: Ipv4Addr, theirs: Ipv4Addr, asker: Option<MacAddr>) -> NeighborFrame {
         let (source, destination) =
             (self.mac.octets(), asker.unwrap_or(MacAddr::BROADCAST).octets());
         let header = Ethernet2Header { source, destination, ether_type: EtherType::ARP };
@@ -90,7 +90,7 @@ impl Tunnel {
         bytes.chain(std::iter::repeat(0)).take(MIN_FRAME_LEN).collect()
     }
 
-    fn advertisement(&self, (ours, asker): (Ipv6Addr, Ipv6Addr), to: MacAddr) -> NeighborFrame {
+    fn advertisement(&self, ours: Ipv6Addr, asker: Ipv6Addr, to: MacAddr) -> NeighborFrame {
         let message = Discovery {
             is_advertisement: true,
             source: ours,

@@ -107,7 +107,7 @@ pub fn of(state: &Replicated, view: &View, missing: &Missing) -> Found {
         let stopped: VlanSet = stopped.flat_map(|waiting| waiting.vids.iter()).collect();
         let forwarded = missing.forwarding.values().filter_map(|vids| vids.get(&gateway.name));
         let stopped = forwarded.fold(stopped, |rest, vids| rest.difference(vids));
-        let points = points((state, view), gateway, missing, &stopped);
+        let points = points(state, view, gateway, missing, &stopped);
         let messages: Vec<String> = points.iter().map(format_point).collect();
         (!messages.is_empty()).then(|| (gateway.name.clone(), messages.join("; ")))
     });
@@ -143,7 +143,8 @@ fn format_point((what, vids): (&String, &VlanSet)) -> String {
 }
 
 fn points(
-    (state, view): (&Replicated, &View),
+    state: &Replicated,
+    view: &View,
     gateway: &GatewayBridge,
     missing: &Missing,
     stopped: &VlanSet,

@@ -99,7 +99,7 @@ impl Site {
             return Err(DropReason::VtepUnknown);
         }
         let bridge_port = bridge_port.unwrap_or_else(|| peer.bridge_port());
-        let mut frame = self.admit_inner(bridge, (&peer, bridge_port), &inner, outer.packet.ecn)?;
+        let mut frame = self.admit_inner(bridge, &peer, bridge_port, &inner, outer.packet.ecn)?;
         if outer.packet.destination.is_multicast() {
             // G4: every host receives a multicast packet, so mark it as flooded.
             frame.mark = Mark::NONE.flooded();
@@ -131,7 +131,8 @@ impl Site {
     fn admit_inner(
         &self,
         bridge: &Bridge,
-        (peer, bridge_port): (&Peer<'_>, BridgePortKey),
+        peer: &Peer<'_>,
+        bridge_port: BridgePortKey,
         inner: &Inner<'_>,
         outer_ecn: u8,
     ) -> Result<Decapsulated, DropReason> {
@@ -202,7 +203,7 @@ impl Site {
             .ok_or_else(|| refused(DropReason::NeighborUnresolved))?;
         // Only hosts understand marks.
         let mark = if peer.is_host() { mark } else { Mark::NONE };
-        let packet = build_packet(peer, (vni, mark), &inner)
+        let packet = build_packet(peer, vni, mark, &inner)
             .ok_or_else(|| refused(DropReason::MtuExceeded))?;
         let tag = path.link.link.vlan.map(|vid| VlanTag::new(Tpid::CTag, vid, Priority::default()));
         let tags: Vec<VlanTag> = tag.into_iter().collect();
@@ -262,7 +263,7 @@ fn checksum_passes(outer: &Outer<'_>, peer: &Peer<'_>) -> bool {
 }
 
 /// The IP packet that carries a frame; `None` if it would be too long for IP.
-fn build_packet(peer: &Peer<'_>, (vni, mark): (Vni, Mark), inner: &[u8]) -> Option<Vec<u8>> {
+fn build_packet(peer: &Peer<'_>, vni: Vni, mark: Mark, inner: &[u8]) -> Option<Vec<u8>> {
     let hash = flow_hash(inner);
     let addresses: (IpAddr, IpAddr) = (peer.local, peer.remote);
     let (protocol, payload) = match peer.zone.kind {

@@ -234,7 +234,7 @@ impl Site {
     }
 
     fn send_to_kernel(&self, transit: &Transit<'_>, kernel: InterfaceId) -> Outcome {
-        send_bypass(transit, (kernel, self.mtu(kernel)), &[])
+        send_bypass(transit, kernel, self.mtu(kernel), &[])
     }
 }
 
@@ -242,14 +242,15 @@ impl Underlay<'_> {
     /// U13: sends a frame from the kernel on this link, with the link's tag.
     pub(super) fn send_from_kernel(&self, transit: &Transit<'_>) -> Outcome {
         let tag = self.link.vlan.map(|vid| VlanTag::new(Tpid::CTag, vid, Priority::default()));
-        send_bypass(transit, (self.interface, self.mtu), tag.as_slice())
+        send_bypass(transit, self.interface, self.mtu, tag.as_slice())
     }
 }
 
 /// Passes a frame between the underlay and the kernel. It belongs to no bridge, so an MTU error is not reported.
 fn send_bypass(
     transit: &Transit<'_>,
-    (interface, mtu): (InterfaceId, u16),
+    interface: InterfaceId,
+    mtu: u16,
     push: &[VlanTag],
 ) -> Outcome {
     let exit = Exit::Interface(interface);

@@ -59,7 +59,8 @@ pub(super) fn scalar<'n>(errors: &mut Errors, node: &'n Node, expected: &str) ->
 fn parsed<T: FromStr<Err: fmt::Display>>(
     errors: &mut Errors,
     node: &Node,
-    (expected, help): (&str, &str),
+    expected: &str,
+    help: &str,
 ) -> Option<T> {
     let text = scalar(errors, node, expected)?;
     match text.parse() {
@@ -143,7 +144,7 @@ pub(crate) const NAME: Format<Name> = Format {
 };
 
 fn mac(errors: &mut Errors, node: &Node) -> Option<MacAddr> {
-    parsed(errors, node, ("a MAC address", "write six bytes such as 52:54:00:12:34:56"))
+    parsed(errors, node, "a MAC address", "write six bytes such as 52:54:00:12:34:56")
 }
 
 pub(crate) const UNICAST_MAC: Format<IndividualMac> = Format {
@@ -189,7 +190,7 @@ pub(crate) const TPID: Format<Tpid> = Format {
     holds: "0x8100 or 0x88a8",
     read: |errors, node| {
         let help = "write 0x8100 (customer tag) or 0x88a8 (service tag)";
-        parsed(errors, node, ("0x8100 or 0x88a8", help))
+        parsed(errors, node, "0x8100 or 0x88a8", help)
     },
     write: |it| Written::Hex(it.ether_type()),
 };
@@ -403,7 +404,7 @@ pub(crate) const VIDS: Format<VlanSet> = Format {
             if is_full(errors) {
                 return None;
             }
-            match (parsed(errors, item, ("VLAN ids", help)), &mut allowed) {
+            match (parsed(errors, item, "VLAN ids", help), &mut allowed) {
                 (Some(AllowedVlans::Only(more)), Some(set)) => set.add(&more),
                 (Some(AllowedVlans::Linked), _) if items.len() > 1 => {
                     allowed = refuse(errors, item, "`all` cannot be one item among others", help);

@@ -83,9 +83,9 @@ impl Topology {
                 Binding { host: host.name.clone(), interface: link.attachment.name().clone() };
             let error = if link.attachment.lag().is_some() {
                 // A missing LAG is reported with the other references.
-                self.lag_of_link(link).and_then(|lag| self.lag_error((index, link), binding, lag))
+                self.lag_of_link(link).and_then(|lag| self.lag_error(index, link, binding, lag))
             } else {
-                ports.get(&binding).and_then(|ports| self.collision((index, link), binding, ports))
+                ports.get(&binding).and_then(|ports| self.collision(index, link, binding, ports))
             };
             errors.extend(error.map(Into::into));
         }
@@ -94,7 +94,8 @@ impl Topology {
     /// The reason, if any, that `lag` cannot carry an underlay link.
     fn lag_error(
         &self,
-        (index, link): (usize, &UnderlayLink),
+        index: usize,
+        link: &UnderlayLink,
         binding: Binding,
         lag: &Lag,
     ) -> Option<OverlayError> {
@@ -113,13 +114,14 @@ impl Topology {
             let (lag, other) = (other, ref_to(Kind::Trunk, &trunk.name));
             return Some(OverlayError::UnderlayBesideMlag { object, spot, lag, other });
         }
-        self.collision((index, link), binding, &Ports { trunk: Some(trunk), ..Ports::default() })
+        self.collision(index, link, binding, &Ports { trunk: Some(trunk), ..Ports::default() })
     }
 
     /// The conflict, if any, between an underlay link and the ports on its interface or LAG.
     fn collision(
         &self,
-        (index, link): (usize, &UnderlayLink),
+        index: usize,
+        link: &UnderlayLink,
         binding: Binding,
         ports: &Ports<'_>,
     ) -> Option<OverlayError> {
@@ -128,7 +130,7 @@ impl Topology {
         let fits_lag = ports
             .lag
             .and_then(|lag| self.lags.get(lag))
-            .is_some_and(|lag| self.lag_error((index, link), binding.clone(), lag).is_none());
+            .is_some_and(|lag| self.lag_error(index, link, binding.clone(), lag).is_none());
         let Some(vlan) = link.vlan else {
             let native = ports.trunk.filter(|trunk| trunk.native.is_some());
             let other = lag

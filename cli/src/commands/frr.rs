@@ -154,7 +154,7 @@ fn configuration(
     let routed = own.is_none_or(|address| address.prefix_len() == host_len(vtep)).then_some(vtep);
     let anycast = host.anycast_vtep.filter(|anycast| anycast.is_ipv4() == vtep.is_ipv4());
     let id = router_id(host.vtep.v4.map_or(vtep, IpAddr::V4));
-    lines.extend(router(given, (id, vtep), routed.into_iter().chain(anycast)));
+    lines.extend(router(given, id, vtep, routed.into_iter().chain(anycast)));
     Ok(lines.join("\n") + "\n")
 }
 
@@ -172,7 +172,8 @@ fn router_id(vtep: IpAddr) -> Ipv4Addr {
 
 fn router(
     given: &Frr,
-    (id, vtep): (Ipv4Addr, IpAddr),
+    id: Ipv4Addr,
+    vtep: IpAddr,
     networks: impl Iterator<Item = IpAddr>,
 ) -> Vec<String> {
     let mut lines = vec![

@@ -193,7 +193,7 @@ impl Registry {
         }
         self.records.set_node(node);
         self.last_epoch = None;
-        self.own.start_over((&self.names, &mut self.records));
+        self.own.start_over(&self.names, &mut self.records);
     }
 
     /// Returns the ID of a domain, which is stable for the lifetime of the registry.
@@ -218,7 +218,7 @@ impl Registry {
 
     /// Starts announcing under `incarnation`, and announces all local MACs again.
     pub fn begin(&mut self, incarnation: u64) {
-        self.own.begin((&self.names, &mut self.records), incarnation);
+        self.own.begin(&self.names, &mut self.records, incarnation);
         for peer in self.peers.values_mut() {
             peer.outbound.restart();
         }
@@ -282,20 +282,20 @@ impl Registry {
     /// Records that a MAC was learned on a local port, or has moved there.
     pub fn learned(&mut self, now: Duration, domain: DomainId, mac: u64, port: PortId) {
         let key = Key::new(domain.0, mac);
-        self.own.learned((&self.names, &mut self.records), now, key, port.0);
+        self.own.learned(&self.names, &mut self.records, now, key, port.0);
     }
 
     /// Withdraws a local MAC that aged out, was flushed, or was seen elsewhere.
     pub fn gone(&mut self, now: Duration, domain: DomainId, mac: u64) {
         if let Some(record) = self.records.find(Key::new(domain.0, mac)) {
-            self.own.gone((&self.names, &mut self.records), now, record);
+            self.own.gone(&self.names, &mut self.records, now, record);
             self.purge_if_no_peers();
         }
     }
 
     /// Withdraws every MAC behind a local port.
     pub fn port_gone(&mut self, port: PortId) {
-        self.own.port_gone((&self.names, &mut self.records), port.0);
+        self.own.port_gone(&self.names, &mut self.records, port.0);
         self.purge_if_no_peers();
     }
 

@@ -135,7 +135,8 @@ impl Own {
 
     pub(super) fn learned(
         &mut self,
-        (names, records): (&Names, &mut Records),
+        names: &Names,
+        records: &mut Records,
         now: Duration,
         key: Key,
         port: u32,
@@ -157,7 +158,7 @@ impl Own {
             (announcement.version, announcement.port) = (version, port);
             id
         } else {
-            records.add((record, OWN), version, (port, 0))
+            records.add(record, OWN, version, port, 0)
         };
         self.count(names, records, id, true);
         self.change(records, now, id);
@@ -167,7 +168,8 @@ impl Own {
     /// Withdraws this host's announcement of a MAC, if there is one.
     pub(super) fn gone(
         &mut self,
-        (names, records): (&Names, &mut Records),
+        names: &Names,
+        records: &mut Records,
         now: Duration,
         record: u32,
     ) {
@@ -187,7 +189,7 @@ impl Own {
         }
     }
 
-    pub(super) fn port_gone(&mut self, (names, records): (&Names, &mut Records), port: u32) {
+    pub(super) fn port_gone(&mut self, names: &Names, records: &mut Records, port: u32) {
         let log = std::mem::take(self.log(port));
         let mut ids: Vec<u32> = log
             .entries
@@ -328,17 +330,17 @@ impl Own {
     }
 
     /// Resets the incarnation and all versions, for joining another cluster.
-    pub(super) fn start_over(&mut self, (names, records): (&Names, &mut Records)) {
+    pub(super) fn start_over(&mut self, names: &Names, records: &mut Records) {
         self.incarnation = 0;
         for id in records.of_owner(OWN, |_| true) {
             records.announcement_mut(id).version = Version { epoch: 0, sequence: 1 };
         }
-        self.begin((names, records), 0);
+        self.begin(names, records, 0);
     }
 
     /// Announces all MACs again under a higher incarnation. Pending withdrawals are dropped, because the new full set
     /// replaces the old one.
-    pub(super) fn begin(&mut self, (names, records): (&Names, &mut Records), incarnation: u64) {
+    pub(super) fn begin(&mut self, names: &Names, records: &mut Records, incarnation: u64) {
         self.incarnation = self.incarnation.max(incarnation);
         self.forgotten = 0;
         self.count = 0;

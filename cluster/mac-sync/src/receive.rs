@@ -182,7 +182,7 @@ impl Registry {
         for ((mac, epoch), sequence) in entry {
             if is_individual(*mac) {
                 let version = Version { epoch: *epoch, sequence: *sequence };
-                self.announce(now, (owner, inbound), Key::new(domain, *mac), (version, port));
+                self.announce(now, owner, inbound, Key::new(domain, *mac), version, port);
             }
         }
     }
@@ -216,9 +216,11 @@ impl Registry {
     fn announce(
         &mut self,
         now: Duration,
-        (owner, inbound): (u16, &mut Inbound),
+        owner: u16,
+        inbound: &mut Inbound,
         key: Key,
-        (version, port): (Version, u32),
+        version: Version,
+        port: u32,
     ) {
         let known = self.records.find(key);
         let known = known.and_then(|record| self.records.by_owner(record, owner));
@@ -243,7 +245,7 @@ impl Registry {
             let record = self.records.find_or_add(key);
             inbound.count += 1;
             self.of_peers += 1;
-            self.records.add((record, owner), version, (port, inbound.mark))
+            self.records.add(record, owner, version, port, inbound.mark)
         };
         let entry = *self.records.announcement(id);
         inbound.digest ^= announcement_fingerprint(&self.names, key, &entry);
@@ -253,7 +255,7 @@ impl Registry {
             return;
         }
         if own.is_some() {
-            self.own.gone((&self.names, &mut self.records), now, entry.record);
+            self.own.gone(&self.names, &mut self.records, now, entry.record);
         }
         self.records.touch(entry.record, true);
     }

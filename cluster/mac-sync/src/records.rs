@@ -311,9 +311,11 @@ impl Records {
 
     pub(super) fn add(
         &mut self,
-        (record, owner): (u32, u16),
+        record: u32,
+        owner: u16,
         version: Version,
-        (port, index): (u32, u64),
+        port: u32,
+        index: u64,
     ) -> u32 {
         let next = self.record(record).head;
         let announcement = Announcement { version, index, record, next, port, owner, flags: LIVE };

@@ -35,7 +35,8 @@ pub fn page<T>(
     entries: impl IntoIterator<Item = T>,
     key: impl Fn(&T) -> String,
     listing: &str,
-    (token, len): (&str, usize),
+    token: &str,
+    len: usize,
 ) -> Result<(Vec<T>, String), BadField> {
     let after = key_before(listing, token)?;
     let is_left = |entry: &T| after.is_none_or(|after| key(entry).as_str() > after);
@@ -51,7 +52,7 @@ mod tests {
     use super::*;
 
     fn numbers(token: &str, len: usize) -> Result<(Vec<u32>, String), BadField> {
-        page(10..15, u32::to_string, "numbers", (token, len))
+        page(10..15, u32::to_string, "numbers", token, len)
     }
 
     #[test]

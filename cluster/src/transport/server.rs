@@ -87,7 +87,8 @@ impl fmt::Debug for PeerService {
 impl PeerService {
     /// Creates the server of this member. Requests of callers that pass `is_member` go to `handler`.
     pub(crate) fn server(
-        (cluster, node): (ClusterId, NodeId),
+        cluster: ClusterId,
+        node: NodeId,
         is_member: MembershipCheck,
         handler: Arc<dyn PeerHandler>,
     ) -> InterceptedService<PeerServer<Self>, MemberInterceptor> {

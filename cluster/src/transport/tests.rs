@@ -63,7 +63,7 @@ async fn listen(material: &Arc<Material>, node: u64, at: &str) -> (SocketAddr, S
     let address = listener.local_addr().unwrap();
     let config = tls::peer_server(material).unwrap();
     let knows = Arc::new(|node: NodeId, _| node != NodeId(9));
-    let peer = PeerService::server((CLUSTER, NodeId(node)), knows, Arc::new(Echo));
+    let peer = PeerService::server(CLUSTER, NodeId(node), knows, Arc::new(Echo));
     (address, serve(listener, config, Arc::default(), Routes::new(peer)))
 }
 

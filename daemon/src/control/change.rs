@@ -35,7 +35,8 @@ impl Control {
     /// Runs `site` as `revision`, and makes the site file a copy of it.
     pub(super) fn install(
         &mut self,
-        (cluster, revision): (ClusterId, Revision),
+        cluster: ClusterId,
+        revision: Revision,
         site: &Arc<Topology>,
         text: Option<&SiteSource>,
     ) -> Result<(), Failure> {
@@ -134,7 +135,7 @@ impl Control {
         self.compiler.release(&mut learning.released);
         let host = Host { topology: &topology, view: &self.view };
         self.failover.keeper.handle(Event::Publishing(image.epoch(), host));
-        self.transit.follow((&topology, &self.view), &interfaces, now);
+        self.transit.follow(&topology, &self.view, &interfaces, now);
         let history = learning.learner.take_history();
         let refused = learning.learner.install(&image, &compiled.static_macs, now);
         self.publisher.publish(&image, began);

@@ -305,7 +305,7 @@ impl Control {
         let Self { punts, view, compiler, protection, trunk_probes, failover, .. } = self;
         let claims = &failover.keeper.claims;
         let scopes =
-            punts.take_frames(now, view, &compiler.slots, protection, (trunk_probes, claims));
+            punts.take_frames(now, view, &compiler.slots, protection, trunk_probes, claims);
         let Some(first) = scopes.first() else { return };
         // Per-VLAN spanning trees signal one change per VLAN. Changes that arrive together make one flush.
         tracing::info!(scope = %first, further_scopes = scopes.len() - 1, "topology change in the fabric: MAC tables flushed");

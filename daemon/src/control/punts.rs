@@ -47,7 +47,8 @@ impl Punts {
         view: &HostView,
         slots: &CounterSlots,
         protection: &mut PortProtection,
-        (trunk_probes, claims): (&mut TrunkProbes, &Mailbox),
+        trunk_probes: &mut TrunkProbes,
+        claims: &Mailbox,
     ) -> Vec<Scope> {
         let mut scopes = Vec::new();
         for worker in 0..self.frames.len() {

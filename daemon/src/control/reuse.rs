@@ -98,7 +98,7 @@ impl Control {
         text: Option<&super::SiteSource>,
     ) -> Result<(), Failure> {
         let running = self.set_ledger(self.reuse.ledger.after(&self.view.host, state));
-        let installed = self.install((state.cluster, state.revision), &state.topology, text);
+        let installed = self.install(state.cluster, state.revision, &state.topology, text);
         if installed.is_err() {
             self.set_ledger(running);
         } else if self.view.quarantine != self.shared.site().view.quarantine {

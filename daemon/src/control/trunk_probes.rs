@@ -211,7 +211,8 @@ impl Control {
                     let (site, body) = (self.shared.site(), probe.seal(&self.trunk_probes.key));
                     frames.extend(trunk_frames::build(
                         &site,
-                        (&trunk, probe.vid),
+                        &trunk,
+                        probe.vid,
                         Envelope::Quiet,
                         &body,
                     ));

@@ -138,12 +138,7 @@ fn send(
             Destination::Management(host) => keeper.send_claim(&host, payload.clone()),
             Destination::Trunk(trunk, vid) => {
                 let envelope = shared.observed.lock().cluster.probe_envelope;
-                frames.extend(trunk_frames::build(
-                    &shared.site(),
-                    (&trunk, vid),
-                    envelope,
-                    &payload,
-                ));
+                frames.extend(trunk_frames::build(&shared.site(), &trunk, vid, envelope, &payload));
             }
         }
     }

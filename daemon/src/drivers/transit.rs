@@ -30,7 +30,8 @@ impl Transit {
     /// Takes down the links that join transit in a site that is about to run.
     pub fn follow(
         &mut self,
-        (topology, view): (&Topology, &HostView),
+        topology: &Topology,
+        view: &HostView,
         interfaces: &Interfaces,
         now: Duration,
     ) {

@@ -34,7 +34,8 @@ pub fn open<'a>(site: &'a SiteView, frame: &'a PuntFrame) -> Option<Opened<'a>> 
 /// Builds the frame that carries `body` in a VLAN of a trunk.
 pub fn build(
     site: &SiteView,
-    (name, vid): (&Name, VlanId),
+    name: &Name,
+    vid: VlanId,
     envelope: Envelope,
     body: &[u8],
 ) -> Option<Outgoing> {

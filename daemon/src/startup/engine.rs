@@ -149,7 +149,7 @@ impl Engine {
             notes: setup_notes(&opener.runtime.plan),
         };
         let interfaces = open_interfaces(opener, first_added, clock)?;
-        assemble((clock, facts), (store, loaded), interfaces, lock)
+        assemble(clock, facts, store, loaded, interfaces, lock)
     }
 
     /// Stops the gateway: workers send their queued frames, then queues and devices are closed. Returns the final
@@ -254,7 +254,8 @@ fn open_interfaces(
 }
 
 fn view(
-    (host, store): (&Name, &SiteStore),
+    host: &Name,
+    store: &SiteStore,
     interfaces: &Interfaces,
     monitor: &mut LinkMonitor,
 ) -> HostView {
@@ -308,15 +309,17 @@ fn learner(layout: CounterLayout, max_macs: u32) -> Result<Learner, FatalError> 
 }
 
 fn assemble(
-    (clock, facts): (Clock, HostFacts),
-    (store, mut loaded): (SiteStore, Loaded),
+    clock: Clock,
+    facts: HostFacts,
+    store: SiteStore,
+    mut loaded: Loaded,
     mut interfaces: InitialInterfaces,
     lock: InstanceLock,
 ) -> Result<Engine, FatalError> {
     let Opener { runtime, node, .. } = &*Arc::clone(&interfaces.opener);
     let links = Links::new(MAX_INTERFACES);
     let mut monitor = LinkMonitor::new(links.clone());
-    let mut view = view((&facts.name, &store), &interfaces.table, &mut monitor);
+    let mut view = view(&facts.name, &store, &interfaces.table, &mut monitor);
     view.system_id = system_id::of_host(&node.state, &facts.name, &own_macs(&interfaces.table));
 
     let layout = CounterLayout::default();
@@ -329,7 +332,7 @@ fn assemble(
     install(&mut learner, &image, &compiled, clock.now());
 
     let mut transit = Transit::default();
-    transit.follow((&loaded.topology, &view), &interfaces.table, clock.now());
+    transit.follow(&loaded.topology, &view, &interfaces.table, clock.now());
     let shares = interfaces.assignment.initial_ports();
     let (mailboxes, inputs) =
         WorkerInputs::all(shares, &image, &links, ticks_per_second, layout, node.idle_sleep);
@@ -360,7 +363,7 @@ fn assemble(
     let run = Run::new(Duration::from_millis(clock.wall().0), random_seed()?);
     let leases = Arc::new(LeaseKeeper::new(&shared, run, ticks_per_second));
     let protocol =
-        spawn_protocols(&shared, &leases, links, (spawned.protocols, spawned.originators))?;
+        spawn_protocols(&shared, &leases, links, spawned.protocols, spawned.originators)?;
     let protection =
         PortProtection::new(Arc::clone(&shared), random_seed()?, random()?, compiled.watched);
     let (control, thread) = control::spawn(Parts {
@@ -428,7 +431,8 @@ fn spawn_protocols(
     shared: &Shared,
     leases: &Arc<LeaseKeeper>,
     links: Links,
-    (rings, originators): (Vec<rtrb::Consumer<fwd::ProtocolFrame>>, Vec<fwd_worker::Originator>),
+    rings: Vec<rtrb::Consumer<fwd::ProtocolFrame>>,
+    originators: Vec<fwd_worker::Originator>,
 ) -> Result<ProtocolHandle, FatalError> {
     let site = shared.site();
     let live = Arc::clone(shared.learning.lock().learner.live());
@@ -501,14 +505,15 @@ impl Spawned {
     ) -> Result<Self, FatalError> {
         let mut spawned = Self::default();
         for (at, inputs) in inputs.enumerate() {
-            spawned.worker((runtime, at), inputs, learner)?;
+            spawned.worker(runtime, at, inputs, learner)?;
         }
         Ok(spawned)
     }
 
     fn worker(
         &mut self,
-        (runtime, at): (&Runtime, usize),
+        runtime: &Runtime,
+        at: usize,
         inputs: WorkerInputs,
         learner: &mut Learner,
     ) -> Result<(), FatalError> {

@@ -97,7 +97,8 @@ pub fn local(
             admin: trunk.admin,
             state: here.state(
                 &trunk.name,
-                (interface_id, link),
+                interface_id,
+                link,
                 up,
                 standby && forwarding.is_empty(),
             ),
@@ -120,7 +121,8 @@ pub fn local(
             admin: port.admin,
             state: here.state(
                 &port.name,
-                (interface_id, here.link(interface_id)),
+                interface_id,
+                here.link(interface_id),
                 port.admin.is_up() && bridge.admin.is_up(),
                 false,
             ),
@@ -189,7 +191,8 @@ impl LocalState<'_> {
     fn state(
         &self,
         port: &Name,
-        (id, link): (Option<InterfaceId>, Link),
+        id: Option<InterfaceId>,
+        link: Link,
         up: bool,
         standby: bool,
     ) -> PortState {

@@ -94,7 +94,7 @@ fn collect(shared: &Shared, site: &SiteView, now: Duration, scope: Scope) -> Vec
     if scope == Scope::Host {
         workers(shared, site, now, &mut list);
         site::unmonitored(site, &mut list);
-        overlay::conditions(shared, (site, &dead), now, &mut list);
+        overlay::conditions(shared, site, &dead, now, &mut list);
     }
     groups::conditions(site, &observed, now, &mut list);
     lags::conditions(shared, site, &mut list);

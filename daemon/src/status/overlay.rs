@@ -25,15 +25,16 @@ const STANDARD_MTU: u16 = 1500;
 /// elsewhere.
 pub(super) fn conditions(
     shared: &Shared,
-    (site, dead): (&SiteView, &BTreeSet<&Name>),
+    site: &SiteView,
+    dead: &BTreeSet<&Name>,
     now: Duration,
     list: &mut Vec<Condition>,
 ) {
     let seen = shared.protocols.get();
-    down((site, dead), &seen, list);
-    unresolved((site, dead), &seen, now, list);
+    down(site, dead, &seen, list);
+    unresolved(site, dead, &seen, now, list);
     conflicts(&seen, list);
-    lost_paths((site, dead), &seen, list);
+    lost_paths(site, dead, &seen, list);
     path_mtus(site, &seen, list);
     narrow_paths(site, &seen, list);
 }
@@ -68,11 +69,7 @@ pub(super) fn links(shared: &Shared, site: &SiteView, list: &mut Vec<Condition>)
     }
 }
 
-fn down(
-    (site, dead): (&SiteView, &BTreeSet<&Name>),
-    seen: &ProtocolView,
-    list: &mut Vec<Condition>,
-) {
+fn down(site: &SiteView, dead: &BTreeSet<&Name>, seen: &ProtocolView, list: &mut Vec<Condition>) {
     for peer in &site.tables.underlay.peers {
         if !site.view.peers_down.contains(&peer.name) || dead.contains(&peer.name) {
             continue;
@@ -93,7 +90,8 @@ fn is_silent(neighbor: &NeighborView, now: Duration) -> bool {
 
 /// Adds conditions for next hops that do not answer, with the number of peers that use each.
 fn unresolved(
-    (site, dead): (&SiteView, &BTreeSet<&Name>),
+    site: &SiteView,
+    dead: &BTreeSet<&Name>,
     seen: &ProtocolView,
     now: Duration,
     list: &mut Vec<Condition>,
@@ -133,7 +131,8 @@ fn unresolved(
 
 /// Adds a condition for each next hop with a failed path to peers that have several.
 fn lost_paths(
-    (site, dead): (&SiteView, &BTreeSet<&Name>),
+    site: &SiteView,
+    dead: &BTreeSet<&Name>,
     seen: &ProtocolView,
     list: &mut Vec<Condition>,
 ) {

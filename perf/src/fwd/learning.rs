@@ -177,7 +177,7 @@ pub fn capacity(isa: Isa) -> Result<CapacityPoint, SceneError> {
         control.first_bridge_port().ok_or(SceneError::Frame("place of a station"))?;
     let mut mac = 0;
     loop {
-        while let Some(event) = event(&mut mac, (fid, bridge_port), !learn_ring.is_full()) {
+        while let Some(event) = event(&mut mac, fid, bridge_port, !learn_ring.is_full()) {
             // The push cannot fail: the ring is not full.
             let _ = learn_ring.push(event);
         }
@@ -194,11 +194,7 @@ pub fn capacity(isa: Isa) -> Result<CapacityPoint, SceneError> {
 }
 
 /// Returns a learn event for the next MAC, if the ring has room.
-fn event(
-    mac: &mut u64,
-    (fid, bridge_port): (Fid, BridgePortId),
-    has_room: bool,
-) -> Option<LearnEvent> {
+fn event(mac: &mut u64, fid: Fid, bridge_port: BridgePortId, has_room: bool) -> Option<LearnEvent> {
     has_room.then(|| {
         *mac += 1;
         LearnEvent { mac: 0x0200_0000_0000 | *mac, fid, bridge_port, moved_from: None }

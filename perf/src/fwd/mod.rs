@@ -79,7 +79,7 @@ pub fn measure(
     for isa in Isa::available().filter(|isa| kernel.is_none_or(|kernel| kernel == isa.name())) {
         let mut scene = Scene::new(macs, order, isa)?;
         for direction in Direction::ALL {
-            points.push(point(&mut scene, (order, isa), direction, effort)?);
+            points.push(point(&mut scene, order, isa, direction, effort)?);
         }
     }
     Ok(points)
@@ -93,7 +93,8 @@ pub fn count(mut scene: Scene, direction: Direction, bursts: usize) -> Result<u6
 
 fn point(
     scene: &mut Scene,
-    (order, isa): (Order, Isa),
+    order: Order,
+    isa: Isa,
     direction: Direction,
     effort: Effort,
 ) -> Result<Point, SceneError> {

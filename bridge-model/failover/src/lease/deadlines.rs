@@ -24,7 +24,7 @@ impl Holder {
             .and_then(|old| self.transition_lease(old, assignments.current()));
         let until = |(index, group): (usize, &VlanGroup)| {
             let id = VlanGroupId(u16::try_from(index).unwrap_or(u16::MAX));
-            let open = self.until(now, index, group, (lease, bridge));
+            let open = self.until(now, index, group, lease, bridge);
             ((assignments.generation(), id), open.unwrap_or(Duration::ZERO))
         };
         let mut deadlines: Vec<GroupDeadline> =
@@ -34,7 +34,7 @@ impl Holder {
             .as_deref()
             .filter(|next| next.generation() == assignments.generation().next());
         if let Some(next) = next {
-            let upcoming = self.upcoming(evidence, (&assignments, next), &deadlines);
+            let upcoming = self.upcoming(evidence, &assignments, next, &deadlines);
             deadlines.extend(upcoming);
         }
         deadlines
@@ -73,7 +73,8 @@ impl Holder {
         now: Duration,
         index: usize,
         group: &VlanGroup,
-        (lease, bridge): (Option<Duration>, Option<Duration>),
+        lease: Option<Duration>,
+        bridge: Option<Duration>,
     ) -> Option<Duration> {
         let is_given_up = self.released || self.given_up.contains(&group.segment);
         let is_retained = self.retained.get(index) == Some(&true) && !is_given_up;
@@ -91,7 +92,8 @@ impl Holder {
     fn upcoming(
         &self,
         evidence: Evidence<'_>,
-        (now, next): (&Assignments, &Assignments),
+        now: &Assignments,
+        next: &Assignments,
         deadlines: &[GroupDeadline],
     ) -> Vec<GroupDeadline> {
         let bridge = self.transition_lease(now.current(), next.current());

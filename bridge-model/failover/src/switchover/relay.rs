@@ -179,7 +179,7 @@ impl Relay {
         }
         let (copies, is_known) = match sight.outcome {
             FrameOutcome::Standby(interface) => {
-                return self.on_trunk(now, (interface, sight.image), frame).into_iter().collect();
+                return self.on_trunk(now, interface, sight.image, frame).into_iter().collect();
             }
             FrameOutcome::RemoteSegment(copies) => (copies, true),
             FrameOutcome::Flooded(copies) => (copies, false),
@@ -224,7 +224,8 @@ impl Relay {
     fn on_trunk(
         &mut self,
         now: Duration,
-        (interface, image): (InterfaceId, Epoch),
+        interface: InterfaceId,
+        image: Epoch,
         frame: &[u8],
     ) -> Option<Step> {
         let tag = Header::parse(frame).ok()?.outer;

@@ -257,7 +257,7 @@ impl LoopDetector {
             return Err(Unreadable::Seal);
         }
         if let Some((here, watch)) = self.arrival(interface, &header) {
-            self.handle_probe(now, (here, watch), &probe);
+            self.handle_probe(now, here, watch, &probe);
         }
         Ok(())
     }
@@ -302,7 +302,8 @@ impl LoopDetector {
     fn handle_probe(
         &mut self,
         now: Duration,
-        (here, watch): (Origin, ProbedBridgePort),
+        here: Origin,
+        watch: ProbedBridgePort,
         probe: &Probe,
     ) {
         let there = probe.origin;
@@ -326,7 +327,7 @@ impl LoopDetector {
         }
         if self.entering.contains(&here) {
             if is_evidence {
-                self.handle_probe_on_new_vlan(now, (here, there), probe);
+                self.handle_probe_on_new_vlan(now, here, there, probe);
             }
             return;
         }
@@ -335,7 +336,7 @@ impl LoopDetector {
             return;
         }
         // The end with the greater `Origin` is blocked, by its own host.
-        match self.suspects.evaluate(now, (here, there), probe, here >= there) {
+        match self.suspects.evaluate(now, here, there, probe, here >= there) {
             Verdict::Wait => {
                 self.probe_soon(now, here);
                 if is_own {
@@ -354,11 +355,12 @@ impl LoopDetector {
     fn handle_probe_on_new_vlan(
         &mut self,
         now: Duration,
-        (here, there): (Origin, Origin),
+        here: Origin,
+        there: Origin,
         probe: &Probe,
     ) {
         self.entering.extend(now, &here);
-        if self.suspects.evaluate(now, (here, there), probe, true) == Verdict::Wait {
+        if self.suspects.evaluate(now, here, there, probe, true) == Verdict::Wait {
             return self.probe_soon(now, here);
         }
         self.entering.remove(&here);

@@ -42,7 +42,8 @@ impl Suspects {
     pub(super) fn evaluate(
         &mut self,
         now: Duration,
-        (here, there): (Origin, Origin),
+        here: Origin,
+        there: Origin,
         probe: &Probe,
         is_ours: bool,
     ) -> Verdict {

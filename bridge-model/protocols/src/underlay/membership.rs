@@ -205,7 +205,8 @@ impl Machine {
     pub(super) fn membership_tick(
         &mut self,
         now: Duration,
-        (link, family): (UnderlayId, IpFamily),
+        link: UnderlayId,
+        family: IpFamily,
     ) -> Option<Duration> {
         let reporter = reporter(self.net.link(link)?, family);
         let membership = self.memberships.get_mut(&(link, family))?;

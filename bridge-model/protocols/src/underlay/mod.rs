@@ -246,7 +246,7 @@ impl Machine {
     pub fn tick(&mut self, now: Duration) {
         while let Some(timer) = self.schedule.pop(now) {
             let next = match timer {
-                Timer::Membership(link, family) => self.membership_tick(now, (link, family)),
+                Timer::Membership(link, family) => self.membership_tick(now, link, family),
                 Timer::Announce(key) => self.announce(now, key),
                 Timer::Neighbor(key) => self.change_next_hop(now, key, |machine| {
                     machine.net.neighbor_tick(now, key, &mut machine.random)

@@ -105,7 +105,7 @@ pub(super) async fn run<W: Write>(
         tokio::time::sleep(GRACE).await;
     };
     let end = tokio::select! {
-        end = copy(client, (first, messages), given.duration, &mut sink, &mut totals) => end,
+        end = copy(client, first, messages, given.duration, &mut sink, &mut totals) => end,
         () = signalled => Ok(End::Signal),
     };
     // Write the statistics even if the capture failed.
@@ -163,7 +163,8 @@ async fn next(
 
 async fn copy(
     client: &Client,
-    (mut message, mut messages): (CaptureResponse, Streaming<CaptureResponse>),
+    mut message: CaptureResponse,
+    mut messages: Streaming<CaptureResponse>,
     duration: Duration,
     sink: &mut Sink,
     totals: &mut Counts,

@@ -201,7 +201,8 @@ pub(super) async fn join<W: Write>(
 /// Removes a member permanently. Asks first if that would disable fail-over after a crash.
 pub(super) async fn remove<W: Write>(
     client: &Client,
-    (name, yes): (String, bool),
+    name: String,
+    yes: bool,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
     let mut service = client.cluster();

@@ -24,7 +24,7 @@ pub(super) async fn run<W: Write>(
         Cluster::Status => members::status(client, out).await,
         Cluster::Init => members::init(client, out).await,
         Cluster::Join(given) => members::join(client, given, out).await,
-        Cluster::Remove { name, yes } => members::remove(client, (name, yes), out).await,
+        Cluster::Remove { name, yes } => members::remove(client, name, yes, out).await,
         Cluster::ForwardAlone { undo } => super::redundancy::forward_alone(client, undo, out).await,
         Cluster::TransferLeader { to } => members::transfer(client, to, out).await,
         Cluster::Token(given) => secrets::token(client, &given, out).await,

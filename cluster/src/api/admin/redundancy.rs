@@ -44,7 +44,7 @@ pub(super) async fn drain(
     }
     if !request.force {
         let forced = ", or use --force to accept that these VLANs stop";
-        check_redundancy(backend, &state, (&member, forced)).await?;
+        check_redundancy(backend, &state, &member, forced).await?;
     }
     let unforwarded = unforwarded_without(backend, &state, &member);
     let warning = preflight::drain::warning(&state.topology, &member.name)
@@ -146,7 +146,7 @@ pub(super) async fn drill(
         let remedy = "a drill needs three arbiters: join the missing gateway or a witness (`sluice cluster token`)";
         return Err(refusal(&member, "no host would forward", &carried, remedy));
     }
-    check_redundancy(backend, &state, (&member, "")).await?;
+    check_redundancy(backend, &state, &member, "").await?;
     let vlans = designated(&state, member.id, gateway.as_ref());
     // A host that forwards nothing may still be an arbiter on which the other hosts' leases depend.
     let needs_lease =
@@ -297,7 +297,8 @@ fn unforwarded_without(backend: &dyn Backend, state: &Replicated, host: &Member)
 async fn check_redundancy(
     backend: &dyn Backend,
     state: &Replicated,
-    (host, or): (&Member, &str),
+    host: &Member,
+    or: &str,
 ) -> Result<(), Failure> {
     let unforwarded = unforwarded_without(backend, state, host);
     if !unforwarded.is_empty() {
@@ -307,7 +308,7 @@ async fn check_redundancy(
         );
         return Err(refusal(host, "no host would forward", &unforwarded, &format!("{remedy}{or}")));
     }
-    check_successors(backend, state, (host, or))?;
+    check_successors(backend, state, host, or)?;
     let backed = async {
         while !without_backup(backend, host.id).is_empty() {
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -330,7 +331,8 @@ async fn check_redundancy(
 fn check_successors(
     backend: &dyn Backend,
     state: &Replicated,
-    (host, or): (&Member, &str),
+    host: &Member,
+    or: &str,
 ) -> Result<(), Failure> {
     let is_able = |other: &Name| {
         is_reachable(backend, other)

@@ -139,7 +139,8 @@ fn combine(
     object: &ObjectRef,
     hosts: &BTreeSet<&Name>,
     views: &BTreeMap<&Name, View>,
-    (own, local): (&Name, &Conditions),
+    own: &Name,
+    local: &Conditions,
 ) -> Vec<v1::Condition> {
     let name = object.to_string();
     let (warnings, seen_here): (Vec<&v1::Condition>, Vec<_>) =
@@ -196,7 +197,7 @@ impl Surveyor {
         let views = self.views(caller, &others).await;
         let seen_here = local(own, &*self.host, objects);
         let combined = objects.iter().zip(&hosts).map(|(object, hosts)| {
-            (object.to_string(), combine(object, hosts, &views, (own, &seen_here)))
+            (object.to_string(), combine(object, hosts, &views, own, &seen_here))
         });
         combined.collect()
     }

@@ -262,7 +262,7 @@ pub(super) fn revisions(
     let key = |record: &&Arc<Record>| format!("{:020}", u64::MAX - record.revision.0);
     let listing = format!("revisions of {}", request.object);
     let (records, next_page_token) =
-        page(records, key, &listing, (request.page_token.as_str(), len))?;
+        page(records, key, &listing, request.page_token.as_str(), len)?;
     // Reserve room for every revision of the page, then spend the rest of the size budget on their differences, newest
     // revision first.
     let mut revisions: Vec<_> = records.iter().map(|record| summary(state, record)).collect();

@@ -94,7 +94,8 @@ fn serve(
     let me = trust.identity();
     let membership = Arc::clone(shared);
     let peers = PeerService::server(
-        (me.cluster, me.node),
+        me.cluster,
+        me.node,
         Arc::new(move |node, key| !membership.is_non_member(node, Some(key))),
         Arc::new(HostHandler(Arc::clone(shared))),
     );

@@ -27,7 +27,7 @@ pub(super) fn list(
         .filter(is_wanted)
         .map(|view| {
             let lapsed = (!shared.has_lease(view)).then(|| without_lease(view));
-            port((shared, &site), &total, lapsed.as_ref().unwrap_or(view), with_vlans)
+            port(shared, &site, &total, lapsed.as_ref().unwrap_or(view), with_vlans)
         })
         .collect();
     match (wanted, ports.is_empty()) {
@@ -87,7 +87,8 @@ fn vlans(shared: &Shared, site: &SiteView, port: &PortView) -> Vec<v1::VlanCount
 }
 
 fn port(
-    (shared, site): (&Shared, &SiteView),
+    shared: &Shared,
+    site: &SiteView,
     total: &Snapshot,
     view: &PortView,
     with_vlans: bool,

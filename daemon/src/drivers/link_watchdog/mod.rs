@@ -203,7 +203,7 @@ impl LinkWatchdog {
         let mut nics = NicLinks::start(move |nic, link| set_nic(&of_nics, nic, link))?;
         let thread = std::thread::Builder::new().name("sluice-beat".to_owned());
         let thread = thread.spawn(move || {
-            send_heartbeats((&shared, &leases), &stopped, &channel, &mut nics);
+            send_heartbeats(&shared, &leases, &stopped, &channel, &mut nics);
             nics.stop();
         })?;
         self.thread = Some(thread);
@@ -254,7 +254,8 @@ fn set_nic(shared: &Shared, nic: u32, link: Link) {
 
 /// Runs until `stop` is set. It outlasts the watchdog process, because it also takes down the NICs of a stalled worker.
 fn send_heartbeats(
-    (shared, leases): (&Shared, &LeaseKeeper),
+    shared: &Shared,
+    leases: &LeaseKeeper,
     stop: &AtomicBool,
     channel: &Channel,
     nic_links: &mut NicLinks,

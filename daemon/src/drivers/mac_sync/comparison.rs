@@ -78,7 +78,7 @@ impl<E: Exchange> MacSync<E> {
         let Some(chunk) = self.next_chunk(comparison) else { return Step::Wait };
         let announced = self.with_registry(|registry, routes| {
             for entry in &chunk.entries {
-                let route = routes.outward((entry.fid, Some(entry.bridge_port)), registry);
+                let route = routes.outward(entry.fid, Some(entry.bridge_port), registry);
                 if let Route::Here(domain, port) = route {
                     comparison.here.insert((domain, entry.mac));
                     registry.learned(now, domain, entry.mac, port);

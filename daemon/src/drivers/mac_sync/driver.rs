@@ -159,7 +159,7 @@ impl<E: Exchange> MacSync<E> {
                 registry.port_gone(port_id);
             }
             if !is_same {
-                replay.append(&mut routes.follow((site, hosts), registry));
+                replay.append(&mut routes.follow(site, hosts, registry));
             }
             if !replay.is_empty() {
                 registry.replay(replay);
@@ -315,7 +315,7 @@ impl<E: Exchange> MacSync<E> {
 /// Passes MAC table changes to the registry.
 fn announce(registry: &mut Registry, routes: &mut Routes, now: Duration, changes: &[Change]) {
     for change in changes {
-        match routes.outward((change.fid, change.bridge_port), registry) {
+        match routes.outward(change.fid, change.bridge_port, registry) {
             Route::Here(domain_id, port_id) => {
                 registry.learned(now, domain_id, change.mac, port_id);
             }

@@ -94,7 +94,8 @@ impl Routes {
     /// entries are replayed.
     pub(super) fn follow(
         &mut self,
-        (site, hosts): (Arc<SiteView>, Members),
+        site: Arc<SiteView>,
+        hosts: Members,
         registry: &Registry,
     ) -> BTreeSet<DomainId> {
         let mut domain_ids: BTreeSet<DomainId> = if hosts == self.hosts
@@ -125,7 +126,8 @@ impl Routes {
     /// Maps a learning domain, and optionally one of its bridge ports, to registry IDs.
     pub(super) fn outward(
         &mut self,
-        (fid, bridge_port): (Fid, Option<BridgePortId>),
+        fid: Fid,
+        bridge_port: Option<BridgePortId>,
         registry: &mut Registry,
     ) -> Route {
         if !self.outward.contains_key(&fid) {

@@ -72,7 +72,8 @@ impl Lags {
         &mut self,
         now: Duration,
         tables: &[(LagTable, PortSlot)],
-        (atomics, links): (&LagRegistry, &Links),
+        atomics: &LagRegistry,
+        links: &Links,
     ) {
         let is_wanted = |name: &Name| tables.iter().any(|(table, _)| table.name == *name);
         let gone: Vec<Name> = self.lags.keys().filter(|name| !is_wanted(name)).cloned().collect();

@@ -43,7 +43,8 @@ impl Pings {
         &mut self,
         now: Duration,
         machine: &mut Machine,
-        (facts, egress): (&Facts, &[Option<InterfaceId>]),
+        facts: &Facts,
+        egress: &[Option<InterfaceId>],
     ) {
         let name = |index: usize| facts.ports.get(index)?.as_ref().map(|(_, name)| name);
         let path_by = |hop: &NextHop| {

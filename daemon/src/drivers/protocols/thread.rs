@@ -204,10 +204,10 @@ impl Thread {
         let is_view_new = is_underlay_new || facts.lags != self.facts.lags;
         self.facts = facts;
         // The LAGs come first, because they decide whether the underlay links on them are up.
-        self.lags.configure(now, &self.facts.lags, (self.live.lags(), &self.links));
+        self.lags.configure(now, &self.facts.lags, self.live.lags(), &self.links);
         if is_underlay_new {
             self.underlay.bind_slots(&self.facts.table, &self.live);
-            self.underlay.configure(now, &self.facts.table, (&self.lags, &self.links));
+            self.underlay.configure(now, &self.facts.table, &self.lags, &self.links);
             self.act(now);
         }
         self.follow_uplink();
@@ -254,7 +254,7 @@ impl Thread {
             self.act_for_lags(now);
         }
         let now = self.clock.now();
-        if self.underlay.follow_links(now, &self.facts.table, (&self.lags, &self.links)) {
+        if self.underlay.follow_links(now, &self.facts.table, &self.lags, &self.links) {
             self.act(now);
         }
     }
@@ -347,7 +347,7 @@ impl Thread {
         }
         if now.saturating_sub(self.published) >= PUBLISH_INTERVAL {
             if self.underlay.set_idle_hosts(self.board.idle_hosts()) {
-                self.underlay.configure(now, &self.facts.table, (&self.lags, &self.links));
+                self.underlay.configure(now, &self.facts.table, &self.lags, &self.links);
                 self.act(now);
             }
             self.publish_view(now);
@@ -404,7 +404,7 @@ impl Thread {
     }
 
     fn act(&mut self, now: Duration) {
-        self.underlay.act(now, (&self.facts, &self.lags), &mut self.transmitter, &self.leases);
+        self.underlay.act(now, &self.facts, &self.lags, &mut self.transmitter, &self.leases);
     }
 
     fn send_messages(&mut self) {

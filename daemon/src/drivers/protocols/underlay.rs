@@ -93,7 +93,8 @@ impl Underlay {
         &mut self,
         now: Duration,
         table: &UnderlayTable,
-        (lags, links): (&Lags, &Links),
+        lags: &Lags,
+        links: &Links,
     ) {
         self.egress =
             table.links.iter().map(|link| lags.egress_if_up(link.interface, links)).collect();
@@ -106,7 +107,8 @@ impl Underlay {
         &mut self,
         now: Duration,
         table: &UnderlayTable,
-        (lags, links): (&Lags, &Links),
+        lags: &Lags,
+        links: &Links,
     ) -> bool {
         let (mut has_moved, mut has_carrier_changed) = (false, false);
         for ((link, egress), id) in table.links.iter().zip(&mut self.egress).zip(0_u16..) {
@@ -119,7 +121,7 @@ impl Underlay {
             }
         }
         if has_carrier_changed {
-            self.configure(now, table, (lags, links));
+            self.configure(now, table, lags, links);
         }
         has_moved || has_carrier_changed
     }
@@ -136,7 +138,7 @@ impl Underlay {
 
     /// Begins the pings that the API has requested.
     pub(super) fn begin_pings(&mut self, now: Duration, facts: &Facts) {
-        self.pings.begin(now, &mut self.machine, (facts, &self.egress));
+        self.pings.begin(now, &mut self.machine, facts, &self.egress);
     }
 
     pub(super) fn expire_conflicts(&mut self, now: Duration) {
@@ -147,13 +149,14 @@ impl Underlay {
     pub(super) fn act(
         &mut self,
         now: Duration,
-        (facts, lags): (&Facts, &Lags),
+        facts: &Facts,
+        lags: &Lags,
         transmitter: &mut Transmitter,
         keeper: &LeaseKeeper,
     ) {
         while let Some(action) = self.machine.poll() {
             match action {
-                Action::Send { link, frame } => send(transmitter, (facts, lags), link, &frame),
+                Action::Send { link, frame } => send(transmitter, facts, lags, link, &frame),
                 Action::Resolved { link, next_hop, mac } => {
                     if let Some((_, shared_slot)) = self.next_hops.get(&(link, next_hop)) {
                         shared_slot.set(Some(mac));
@@ -223,12 +226,7 @@ impl Underlay {
     }
 }
 
-fn send(
-    transmitter: &mut Transmitter,
-    (facts, lags): (&Facts, &Lags),
-    link: UnderlayId,
-    frame: &[u8],
-) {
+fn send(transmitter: &mut Transmitter, facts: &Facts, lags: &Lags, link: UnderlayId, frame: &[u8]) {
     let at = link.index();
     let table = facts.table.links.get(at);
     let (Some(link), Some(Some((slot, _)))) = (table, facts.ports.get(at)) else { return };

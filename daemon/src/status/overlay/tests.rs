@@ -45,7 +45,7 @@ fn show(shared: &Shared, neighbors: Vec<NeighborView>) {
 #[track_caller]
 fn found(shared: &Shared) -> Vec<Condition> {
     let mut list = Vec::new();
-    conditions(shared, (&shared.site(), &BTreeSet::new()), NOW, &mut list);
+    conditions(shared, &shared.site(), &BTreeSet::new(), NOW, &mut list);
     list
 }
 

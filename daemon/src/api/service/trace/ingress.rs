@@ -38,7 +38,7 @@ pub(super) fn arrival(
 ) -> Result<Arrival, Failure> {
     let port = request.port.trim();
     if port.starts_with('@') || port.starts_with("tunnels/") {
-        return from_tunnel(shared, (site, image), &field::peer_name("port", port)?, request);
+        return from_tunnel(shared, site, image, &field::peer_name("port", port)?, request);
     }
     if request.vni.is_some() {
         return Err(field::bad("vni", &"it needs a tunnel as the port, such as @gw-b").into());
@@ -161,7 +161,8 @@ fn unknown(site: &SiteView, name: &str) -> Failure {
 
 fn from_tunnel(
     shared: &Shared,
-    (site, image): (&SiteView, &Image),
+    site: &SiteView,
+    image: &Image,
     name: &Name,
     request: &v1::TraceFrameRequest,
 ) -> Result<Arrival, Failure> {

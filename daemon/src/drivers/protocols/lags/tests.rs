@@ -59,7 +59,7 @@ impl World {
             })
             .into_iter()
             .collect();
-        self.lags.configure(self.now, &tables, (&self.atomics, &self.links));
+        self.lags.configure(self.now, &tables, &self.atomics, &self.links);
     }
 
     fn link(&mut self, member: u16, link: Link) {
