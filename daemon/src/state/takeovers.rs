@@ -12,7 +12,7 @@ use proto::v1::{self, convergence::Bucket, takeover::Cause};
 
 use crate::state::clock::duration;
 
-/// Upper bounds of the gap histogram's buckets, except the last. The target for a fail-over is 50 ms.
+/// Upper bounds of the gap histogram's buckets, except the last.
 pub(super) const BOUNDS: [Duration; 10] = {
     let ms = Duration::from_millis;
     [ms(5), ms(10), ms(20), ms(30), ms(50), ms(100), ms(200), ms(500), ms(1000), ms(5000)]

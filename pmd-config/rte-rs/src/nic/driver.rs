@@ -1,4 +1,4 @@
-//! Capabilities and quirks of DPDK's NIC drivers. `docs/setup/nics.md` has the same table for operators.
+//! Capabilities and quirks of DPDK's NIC drivers. `docs/reference/nic-drivers.md` has the same table for operators.
 
 use super::LinkDetection;
 use std::time::Duration;
