@@ -58,12 +58,14 @@ class Recorder:
         self.name = name
         self._catch_up = catch_up
         self._seen = []
+        self._total = 0
         self.routine = collections.deque(maxlen=64)  # the newest probes, claims, LLDP frames and queries
         self._changed = threading.Condition()
         self._pcap = PcapWriter(pcap) if pcap else None
 
     def add(self, direction, raw):
         with self._changed:
+            self._total += 1
             if self._pcap:
                 self._pcap.write(time.time(), raw)
             if _is_routine(raw):
@@ -77,6 +79,11 @@ class Recorder:
         self._catch_up()
         with self._changed:
             return len(self._seen)
+
+    def total(self):
+        """How many frames were captured, the routine ones included."""
+        self._catch_up()
+        return self._total
 
     def since(self, mark=0, direction=None):
         """The frames captured after a mark."""

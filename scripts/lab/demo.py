@@ -11,7 +11,7 @@ import shutil
 import signal
 import sys
 
-from . import demo_cluster, demo_redundancy, netns
+from . import demo_cluster, demo_redundancy, netns, timers
 from .demo_report import DemoReport
 from .expectations import is_empty
 from .gateway import describe_mac
@@ -188,7 +188,7 @@ def _second_walk(report, network):
     report.say("The same cable becomes a trunk: the switch now tags VLANs 10, 20 and 30 on it, and "
                "one `sluice apply` replaces p4 by trunk0 of gateway bridge gw, VLAN 10 linked to "
                "web.")
-    report.block(network.gateways["gw-a"].cli("diff", "--prune", "-f", "-", text=WALK2,
+    report.block(network.gateways["gw-a"].cli("diff", "--prune", "-f", "-", text=network.with_timers(WALK2),
                                               check=False).stdout)
     network.switch.set_mode("uplink", UPLINK_TRUNK)
     network.apply(WALK2, "--prune")
@@ -398,7 +398,7 @@ def play(report, keep, patient=False):
             for name in lab.leftovers:
                 report.say(f"removed {name}, left by a run that was killed")
             report.line(PICTURE)
-            network = Network(lab)
+            network = Network(lab, timers.FAILOVER if patient else None)
             network.start()
             try:
                 for part in (demo_cluster.formed, _first_walk, _second_walk, _broadcasts, _tables,

@@ -3,6 +3,7 @@
 import re
 import time
 
+from .expectations import lacks
 from .netns import PATIENCE, run_ahead, wait_until
 from .stream import Stream
 from .topology import MACHINES, SERVERS, WEB, Watch
@@ -142,8 +143,7 @@ def leader_killed(report, network):
                "network until it is back.")
     traffic = _Traffic(network)
     third.kill()
-    elected = wait_until(lambda: second.cluster().get("leader") in ("gw-a", "cn-2"), 30, 0.1)
-    report.check("another one leads", elected, second.cluster())
+    report.eventually("another one leads", second.cluster, lambda cluster: cluster["leader"] in ("gw-a", "cn-2"))
     written = second.cli("apply", "-f", "-", text=_LATE_BRIDGES % "late", check=False)
     report.block(f"cn-2$ sluice apply -f -\n{written.stdout or written.stderr}")
     seen = wait_until(lambda: _has_bridge(first, "late"), 20, 0.1)
@@ -188,9 +188,7 @@ def cut_off(report, network):
     barrier = second.wait_programmed(60)
     report.check("healed, cn-2 catches up, and every host runs the change",
                  programmed and barrier.returncode == 0, barrier.stderr)
-    report.check("and its status no longer complains",
-                 second.wait_reason("NO_LEADER", there=False)
-                 and second.wait_reason("MEMBER_SILENT", there=False), second.reasons())
+    report.eventually("and its status no longer complains", second.conditions, lacks("NO_LEADER", "MEMBER_SILENT"))
     traffic.check(report, "of the cut")
     _equal(report, network)
 
@@ -209,7 +207,7 @@ def _equal(report, network):
 
 
 def _has_bridge(gateway, name):
-    return gateway.cli("get", f"bridges/{name}", check=False).returncode == 0
+    return bool(gateway.read(f"bridges/{name}", check=False))
 
 
 def _conditions(gateway):

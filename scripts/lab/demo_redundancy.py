@@ -3,8 +3,9 @@
 from .demo_report import DemoReport
 from .e2e.pair import GATEWAYS, VID, Pair
 from .netns import PATIENCE, LabError, wait_until
-from .tally import PER_SECOND
 
+# Resolves the gap to 4 ms.
+_PER_SECOND = 250
 PICTURE = f"""\
              server, in VLAN {VID}
                       |
@@ -45,10 +46,10 @@ def play(report: DemoReport, pair: Pair) -> None:
     report.title("Two gateways, and one is killed under traffic")
     report.line(PICTURE)
     pair.form()
-    pair.watch()
+    pair.watch(_PER_SECOND)
     streams = pair.streams
     assert streams is not None
-    report.say(f"Four streams of {PER_SECOND} numbered frames a second run between server and machine: broadcast and "
+    report.say(f"Four streams of {_PER_SECOND} numbered frames a second run between server and machine: broadcast and "
                "unicast, each way. Every frame is counted wherever it could arrive twice.")
     if not (wait_until(pair.is_redundant, PATIENCE, 0.1) and streams.wait_flow(0.5, PATIENCE)):
         raise LabError("the streams do not pass, or no gateway stands by")

@@ -29,6 +29,8 @@ _LIBC = ctypes.CDLL(None, use_errno=True)
 _CLONE_NEWNET = 0x4000_0000
 _PR_SET_PDEATHSIG = 1
 
+_SIOCGIFFLAGS, _SIOCSIFFLAGS, _IFF_UP = 0x8913, 0x8914, 0x1
+_IFREQ_FLAGS = struct.Struct("16sH22x")
 _SIOCETHTOOL = 0x8946
 _ETHTOOL_STXCSUM = 0x17
 _ETHTOOL_SGSO = 0x24
@@ -327,7 +329,7 @@ class Lab:
             for scope in ("all", "default"):
                 with contextlib.suppress(FileNotFoundError):
                     write_sysctl(f"net/ipv6/conf/{scope}/disable_ipv6", 1)
-        run("ip", "-n", name, "link", "set", "lo", "up")
+        set_link(name, "lo", up=True)
         return name
 
     def remove_namespace(self, name):
@@ -342,7 +344,7 @@ class Lab:
             "peer", "name", right_name, "mtu", mtu, "netns", right_ns)
         for namespace, name in (left, right):
             plain_transmit(namespace, name)
-            run("ip", "-n", namespace, "link", "set", name, "up")
+            set_link(namespace, name, up=True)
 
     def spawn(self, namespace, *command, **options):
         """Starts a process in a namespace; it ends with the lab at the latest."""
@@ -357,6 +359,13 @@ class Lab:
     def execute(self, namespace, *command, **options):
         """Runs a command in a namespace to its end."""
         return run("ip", "netns", "exec", namespace, *command, **options)
+
+
+def set_link(namespace: str, device: str, *, up: bool) -> None:
+    """As `ip link set`, without starting a program."""
+    with inside(namespace), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as control:
+        name, flags = _IFREQ_FLAGS.unpack(fcntl.ioctl(control, _SIOCGIFFLAGS, _IFREQ_FLAGS.pack(device.encode(), 0)))
+        fcntl.ioctl(control, _SIOCSIFFLAGS, _IFREQ_FLAGS.pack(name, flags | _IFF_UP if up else flags & ~_IFF_UP))
 
 
 def plain_transmit(namespace, device):

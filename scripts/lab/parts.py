@@ -15,7 +15,7 @@ from .netns import die_with_parent
 from .report import Report
 
 _CLOSING = re.compile(r"^(\d+) passed, (\d+) failed(?:, (\d+) skipped)?\n?\Z", re.MULTILINE)
-# Set by ./scripts/soak: a part tries every variant of its feature, where ./scripts/test tries a sample.
+# Set by ./scripts/soak, and for some parts by `lab e2e --ci`: a part tries every variant of its feature, not a sample.
 IS_THOROUGH = os.environ.get("SLUICE_LAB_THOROUGH") == "1"
 # Far beyond what a part needs: a hang should fail that part, not the whole run.
 HANG_SECONDS = 3600.0 if IS_THOROUGH else 900.0
@@ -47,6 +47,8 @@ class Part:
     # The long run that includes the part, such as "soak fabric".
     command: str | None = None
     tier: Tier = Tier.TEST
+    # Whether .ci/run runs it once more, with the variants behind IS_THOROUGH.
+    thorough_in_ci: bool = False
 
     def __post_init__(self) -> None:
         if self.tier is Tier.LONG and not self.command:
@@ -64,8 +66,8 @@ class _Running:
 class Headroom:
     """Whether the CPUs can take another part. Saturated, they would starve the drivers and sniffers of the parts that run."""
 
-    _WINDOW_SECONDS = 2.0
-    _IDLE_SHARE = 0.35
+    _WINDOW_SECONDS = 1.0
+    _IDLE_SHARE = 0.3
 
     def __init__(self) -> None:
         self._since, self._ticks = time.monotonic(), _cpu_ticks()

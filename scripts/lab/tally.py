@@ -10,10 +10,11 @@ import time
 
 from .netns import PATIENCE, LabError, wait_until
 from .numbered import OVERRUN, RECORD, SENT
+from .parts import IS_THOROUGH
 
 # Frames of each stream. Every one of them is forwarded, copied and looked at on the cores that all hosts of the lab share:
 # a thousand, as ./scripts/soak has it, is for a machine that has the time.
-PER_SECOND = int(os.environ.get("SLUICE_LAB_PER_SECOND", "250"))
+PER_SECOND = int(os.environ.get("SLUICE_LAB_PER_SECOND", 250 if IS_THOROUGH else 100))
 _MAX_STRAYS = 1_000_000  # bounds the memory that a loop takes
 _ON_ITS_WAY = 0.1  # seconds: the newest frames may not have arrived yet
 

@@ -2,6 +2,7 @@
 
 import contextlib
 import itertools
+import json
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
@@ -111,8 +112,10 @@ accessPorts:
 class Network:
     """Everything of the picture, cabled up; the daemons are not started yet."""
 
-    def __init__(self, lab):
+    def __init__(self, lab, timers=None):
+        """`timers` is the site's key `failover`."""
         self.lab = lab
+        self._timers = f"failover: {json.dumps(timers)}\n" if timers else ""
         self.switch = Switch(lab)
         self.fabric = Fabric(lab, mtu=FABRIC_MTU)
         self.management = Management(lab)
@@ -171,9 +174,12 @@ class Network:
         with ThreadPoolExecutor(len(self.gateways)) as pool:
             return dict(zip(self.gateways, pool.map(work, self.gateways.values())))
 
+    def with_timers(self, document):
+        return self._timers + document
+
     def apply(self, document, *options, through="gw-a"):
         """Applies a document on one host, and waits until every host runs it."""
-        done = self.gateways[through].apply(document, *options)
+        done = self.gateways[through].apply(self.with_timers(document), *options)
         self.gateways[through].wait_programmed()
         return done
 

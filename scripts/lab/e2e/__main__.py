@@ -18,7 +18,7 @@ from . import catalog
 
 CPUS = len(os.sched_getaffinity(0))
 # Parts wait most of the time.
-JOBS = int(os.environ.get("SLUICE_LAB_JOBS", 2 * CPUS))
+JOBS = int(os.environ.get("SLUICE_LAB_JOBS", 3 * CPUS))
 
 
 def main():
@@ -43,13 +43,15 @@ def main():
     else:
         names = names or catalog.select(known, "ci" if options.ci else None)
         heavy = [name for name, part in known.items() if part.weight >= parts.Weight.HEAVY]
-        parts.run(report, {name: _command(name) for name in names}, JOBS, parts.Headroom(), heavy=heavy, heavy_jobs=CPUS,
+        commands = {name: _command(name, options.ci and known[name].thorough_in_ci) for name in names}
+        parts.run(report, commands, JOBS, parts.Headroom(), heavy=heavy, heavy_jobs=3 * CPUS // 2,
                   verbose=options.verbose or len(names) == 1)
     return report.close()
 
 
-def _command(name):
-    return [sys.executable, "-m", *(("lab.demo", "--check") if name == "demo" else ("lab.e2e", name))]
+def _command(name, thorough):
+    return [*(("env", "SLUICE_LAB_THOROUGH=1") if thorough else ()),
+            sys.executable, "-m", *(("lab.demo", "--check") if name == "demo" else ("lab.e2e", name))]
 
 
 def _run(report, name):

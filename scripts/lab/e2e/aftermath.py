@@ -7,7 +7,7 @@ import time
 
 from .. import numbered
 from ..capture import Port
-from ..expectations import equals
+from ..expectations import equals, is_empty
 from ..netns import PATIENCE, run as execute, running_ahead, wait_until
 from ..wire import ETHERTYPE_IPV4, ETHERTYPE_IPV6, QUERIER, Frame
 from .pair import COMPUTE, GATEWAYS, REARMED_SECONDS, VID
@@ -49,7 +49,7 @@ def _missed(report, pair):
         return machine.recorder.wait(lambda frame: frame.destination == numbered.address(SILENT), 0.01)
 
     # The switch must learn again before the third round, and the frames must arrive before the record closes:
-    # 1.8 and 2.7 s after the first announcement on the lab's timers.
+    # 1.3 and 1.9 s after the first announcement on the lab's timers.
     with running_ahead(), contextlib.ExitStack() as stack:
         trunk, server, machine = (stack.enter_context(contextlib.closing(Port(*place))) for place in (
             (pair.segment, name), (pair.stations, "server"), (pair.stations, COMPUTE)))
@@ -157,10 +157,12 @@ def _dark(report, pair):
     """The underlay's switch dies. No gateway is better off than another, and they have guests of their own."""
     wait_until(pair.is_redundant, 30, 0.1)
     mends = [pair.isolate(name) for name in GATEWAYS]
-    for name, other in (GATEWAYS, GATEWAYS[::-1]):
-        pair.gateways[name].wait_peers(other, state="STATE_DOWN", seconds=20)
+    report.eventually("no gateway has carrier on the underlay, or a tunnel",
+                      lambda: [peer for name in GATEWAYS for peer in pair.gateways[name].ready_peers()], is_empty)
+    # Until each of them has counted its underlay as lost.
+    time.sleep(REARMED_SECONDS)
     name = pair.holder()
-    if report.check("no gateway has carrier on the underlay: one forwards all the same", name):
+    if report.check("one forwards all the same", name):
         with _guest_of(pair, name) as (_, asked, answers):
             report.check("between the segment and its own guest", answers(2) and asked(2))
     for mend in mends:

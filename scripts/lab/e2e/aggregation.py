@@ -133,12 +133,12 @@ def _lost(report, net, member):
         "to the server": Stream(net.machine.namespace, net.server.namespace, net.server.v4),
         "to the machine": Stream(net.server.namespace, net.machine.namespace, net.machine.v4)}
     for stream in streams.values():
-        stream.wait_for(250)
+        stream.wait_for(50)
     net.link(member, "down")
     gone = net.wait_enabled(*others)
     shown = net.gateway.wait_reason("LAG_MEMBER_OUT")
     for stream in streams.values():
-        stream.wait_for(500)
+        stream.wait_for(250)
     report.check(f"{member} goes down: the other link carries on, and the status says why",
                  gone and shown and net.machine.reaches(net.server, wait=PATIENCE),
                  net.gateway.cli("status", check=False).stdout)

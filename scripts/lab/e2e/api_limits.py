@@ -17,12 +17,12 @@ from ..expectations import contains
 from ..gateway import Gateway
 from ..management import API, Management
 from ..netns import PATIENCE, Lab, LabError, wait_until
-from ..parts import IS_THOROUGH, Part, Weight
+from ..parts import IS_THOROUGH, Part, Tier, Weight
 from ..report import Report
 from ..witness import Witness
 from .frames import frame, q
 
-PART = Part(weight=Weight.HEAVY)
+PART = Part(weight=Weight.HEAVY, tier=Tier.CI)
 REQUEST_BYTES, APPLY_BYTES = 8256 << 10, 40 << 20
 # Room beyond what a process has mapped when it is idle. Decoding 8 MB of empty steps would take 3 GiB.
 HEADROOM = 2 << 30

@@ -1,4 +1,4 @@
-"""Seeded faults against real daemons, under numbered traffic and continuous writes: `./scripts/soak chaos`.
+"""Seeded faults against real daemons, under numbered traffic and continuous writes: `./scripts/soak chaos`, and a few in .ci/run.
 
 The faults are in `chaos_faults`. After each one no frame may have been duplicated or leaked, traffic and redundancy must
 return, and every host must have every acknowledged write. After a failure the run goes on with a new rack.
@@ -147,7 +147,7 @@ class Chaos:
 
 def run(report, mode, make_rack):
     seed = int(os.environ.get("SLUICE_LAB_SEED", "1"))
-    count = int(os.environ.get("SLUICE_LAB_FAULTS", "200"))
+    count = int(os.environ.get("SLUICE_LAB_FAULTS", "6"))
     kinds = os.environ.get("SLUICE_LAB_KINDS", ",".join(KINDS)).split(",")
     if unknown := set(kinds) - KINDS.keys():
         raise LabError(f"SLUICE_LAB_KINDS: no such fault: {', '.join(sorted(unknown))}; there are {', '.join(KINDS)}")

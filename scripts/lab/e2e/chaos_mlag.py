@@ -4,7 +4,7 @@ from ..parts import Part, Tier
 from . import chaos
 from .rack import MlagRack
 
-PART = Part(command="soak chaos", tier=Tier.LONG)
+PART = Part(command="soak chaos", tier=Tier.CI)
 
 
 def run(report):

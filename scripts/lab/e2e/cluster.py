@@ -6,12 +6,14 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+from ..expectations import contains, equals
 from ..netns import PATIENCE, wait_until
 from ..netns import run as run_command
-from ..parts import IS_THOROUGH
+from ..parts import IS_THOROUGH, Part
 from . import safety_net, terminal_output
 from .trio import NAMES, WITNESS, Trio
 
+PART = Part(thorough_in_ci=True)
 BRIDGE = "bridges:\n  - {name: %s}\n"
 CREATED, TAKEN = "201", "409"  # HTTP
 ROUNDS = 10  # of changes that collide
@@ -150,13 +152,10 @@ def _revisions(gateway):
 def _author(report, trio):
     files = trio.certificate("robot", "provisioner")
     done = trio.remote("gw-b", "apply", "-f", "-", files=files, text=BRIDGE % "robotic")
-    history = trio.gateways["gw-c"].read("revisions", pageSize=1).get("revisions", [{}])[0]
-    waited = wait_until(lambda: trio.gateways["gw-c"].read("revisions", pageSize=1)
-                        .get("revisions", [{}])[0].get("author") == "robot", PATIENCE, 0.1)
-    report.check("`sluice history` on another host names the author and where it came in",
-                 done.returncode in (0, 7) and waited, (done.stderr, history))
-    local = trio.gateways["gw-a"].read("revisions", pageSize=5).get("revisions", [])
-    report.check("and changes over the local socket name the user",
+    report.eventually("the history on another host names the author of a remote change",
+                      lambda: _revisions(trio.gateways["gw-c"])[0]["author"], equals("robot"), explain=lambda: done.stderr)
+    local = trio.gateways["gw-a"].json("history", "--limit", "5").get("revisions", [])
+    report.check("and `sluice history` names the user for changes over the local socket",
                  any(entry.get("author", "").startswith("local:") for entry in local), local)
 
 
@@ -172,12 +171,9 @@ def _trial(report, trio):
     tried = other.cli("apply", "-f", "-", "--confirm", "10s", text=BRIDGE % "tried", check=False)
     leader.kill()
     report.check("`apply --confirm 10s` is accepted", tried.returncode in (0, 7), tried.stderr)
-    undone = wait_until(
-        lambda: other.cli("get", "bridges/tried", check=False).returncode == 3, 60, 0.1)
-    report.check("the leader is killed meanwhile: unconfirmed, the change is undone nevertheless",
-                 undone, other.cli("history", check=False).stdout)
-    causes = [entry.get("cause") for entry in _revisions(other)]
-    report.check("and history says that it was not confirmed", "CAUSE_EXPIRED" in causes, causes)
+    report.eventually("the leader is killed meanwhile: history says that the change was not confirmed",
+                      lambda: [entry.get("cause") for entry in _revisions(other)], contains("CAUSE_EXPIRED"), seconds=60)
+    report.eventually("and it is undone", lambda: other.cli("get", "bridges/tried", check=False).returncode, equals(3))
     safety_net.check_dead_host(report, other, leader.name)
     leader.restart(seconds=60)
     trio.settle()

@@ -9,26 +9,23 @@ import time
 
 from ..management import API, PEERS
 from ..netns import PATIENCE, inside, run as run_command
-from ..parts import IS_THOROUGH, Part, Weight
-from .trio import Trio
+from ..parts import IS_THOROUGH
 
-PART = Part(weight=Weight.LONGEST)
 BRIDGE = "bridges:\n  - {name: %s}\n"
 DENIED, CONFLICT, OK = 8, 4, 0
 SHORTEST_SECONDS = 60  # of the life of a certificate
 
 
-def run(report):
+def run(report, trio):
     report.title("Access over the network")
-    with Trio(report) as trio:
-        _strangers(report, trio)
-        brief = _brief(trio) if IS_THOROUGH else None
-        _roles(report, trio)
-        _tokens(report, trio)
-        _audit(report, trio)
-        _owners(report, trio)
-        if brief:
-            _expired(report, trio, *brief)
+    _strangers(report, trio)
+    brief = _brief(trio) if IS_THOROUGH else None
+    _roles(report, trio)
+    _tokens(report, trio)
+    _audit(report, trio)
+    _owners(report, trio)
+    if brief:
+        _expired(report, trio, *brief)
 
 
 def _answer(trio, port, ca=None, certificate=None, headers=None):

@@ -2,6 +2,7 @@
 
 import time
 
+from ..expectations import is_empty
 from ..netns import PATIENCE, wait_until
 from ..netns import run as run_command
 from .frames import frame
@@ -46,9 +47,8 @@ def _usable(report, trio):
     report.check("gw-c sends to it without flooding: the frame is at its guest only",
                  sent == {a: 0, b: 1}, sent)
     trio.gateways[a].cli("fdb", "flush", "--bridge", "web")
-    gone = wait_until(lambda: all(_where(g, STATIONS[a]) is None for g in trio), PATIENCE, 0.05)
-    report.check("what its own host forgets, every host forgets", gone,
-                 [g.macs() for g in trio])
+    report.eventually("what its own host forgets, every host forgets",
+                      lambda: [entry for gateway in trio for entry in gateway.macs(mac=STATIONS[a])], is_empty)
     moved = trio.exchange(frame(dst=ALL, src=STATIONS[b]), c, a, b)
     report.check("a station that moves to another host is known there by everyone",
                  _known(trio, STATIONS[b], c) and moved == {a: 1, b: 1},

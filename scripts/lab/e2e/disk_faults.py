@@ -4,11 +4,11 @@ import json
 
 from ..disk import Disk, can_freeze
 from ..netns import wait_until
-from ..parts import Part, Weight
+from ..parts import Part, Tier, Weight
 from .pair import GATEWAYS, REARMED_SECONDS, WITNESS, Pair
 from .redundancy_lease import lead
 
-PART = Part(weight=Weight.HEAVY, packages=("e2fsprogs",))
+PART = Part(weight=Weight.HEAVY, packages=("e2fsprogs",), tier=Tier.CI)
 STORAGE = {"DISK_LOW", "DISK_FAILING", "STORE_UNAVAILABLE", "MEMBER_STORE_UNAVAILABLE", "STATE_NOT_WRITABLE"}
 
 

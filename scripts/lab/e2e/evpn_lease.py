@@ -8,7 +8,7 @@ from .evpn_pair import CHECK, EvpnPair, expect, remote_macs, type_in
 from .fabric_pair import SERVER
 from .pair import GATEWAYS, VID, VNI
 
-PART = Part(weight=Weight.HEAVY, packages=("gobgpd",), command="soak fabric", tier=Tier.LONG)
+PART = Part(weight=Weight.HEAVY, packages=("gobgpd",), command="soak fabric", tier=Tier.CI)
 
 
 def run(report: Report) -> None:

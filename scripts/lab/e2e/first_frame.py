@@ -1,11 +1,9 @@
 """A frame that an end host sends as its link comes up, before the gateway has polled that link."""
 
-import fcntl
 import socket
-import struct
 
 from ..expectations import is_balanced
-from ..netns import PATIENCE, inside, wait_until
+from ..netns import PATIENCE, inside, set_link, wait_until
 from ..report import Report
 from .frames import frame, q
 from .rig import Rig
@@ -20,8 +18,6 @@ accessPorts:
   - {name: veth, bridge: web, host: gw-a, interface: veth}
   - {name: tap, bridge: web, host: gw-a, interface: tap}
 """
-_SIOCGIFFLAGS, _SIOCSIFFLAGS, _IFF_UP = 0x8913, 0x8914, 0x1
-_IFREQ = struct.Struct("16sH22x")
 
 
 def run(report: Report) -> None:
@@ -38,13 +34,13 @@ def _first_frame(report: Report, rig: Rig, namespace: str, port: str, mac: str) 
     with inside(namespace):
         sender = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0)
     with sender:
-        _set_link(sender, port, up=False)
+        set_link(namespace, port, up=False)
         is_down = wait_until(lambda: _is_down(rig, port), PATIENCE)
         # The flush returns once the worker runs these tables, and the next frame shows that it has polled its queues.
         gateway.cli("fdb", "flush", "--port", "t1")
         rig.play(("t1", frame(q(10))))
         first, tagged = frame(src=mac), frame(q(10), src=mac)
-        _set_link(sender, port, up=True)
+        set_link(namespace, port, up=True)  # `ip` would take longer to exit than the gateway takes to poll
         sender.sendto(first, (port, 0))
     arrived = trunk.recorder.wait(lambda seen: seen.raw == tagged, PATIENCE)
     report.check(f"{port}: it reaches the VLAN", is_down and arrived is not None, gateway.drops())
@@ -54,9 +50,3 @@ def _first_frame(report: Report, rig: Rig, namespace: str, port: str, mac: str) 
 def _is_down(rig: Rig, port: str) -> bool:
     ports = rig.gateway.read("ports")["ports"]
     return any(one["name"].endswith(f"/{port}") and one["state"] == "STATE_LINK_DOWN" for one in ports)
-
-
-def _set_link(control: socket.socket, device: str, *, up: bool) -> None:
-    """By ioctl, because `ip` takes longer to exit than the gateway takes to poll."""
-    name, flags = _IFREQ.unpack(fcntl.ioctl(control, _SIOCGIFFLAGS, _IFREQ.pack(device.encode(), 0)))
-    fcntl.ioctl(control, _SIOCSIFFLAGS, _IFREQ.pack(name, flags | _IFF_UP if up else flags & ~_IFF_UP))

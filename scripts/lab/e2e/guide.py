@@ -7,11 +7,9 @@ import subprocess
 
 from .. import pypi
 from ..netns import inside
-from ..parts import IS_THOROUGH, Part
+from ..parts import IS_THOROUGH
 from . import ansible_recipe
-from .trio import Trio
 
-PART = Part(packages=("python3-venv",))
 _ROOT = os.path.normpath(os.path.join(os.path.dirname(__file__), *[os.pardir] * 3))
 _GUIDES = os.path.join(_ROOT, "docs", "integrate")
 _BLOCK = re.compile(r"^```(sh|python|grpcurl)\n(.*?)^```$", re.DOTALL | re.MULTILINE)
@@ -19,31 +17,31 @@ _SERVICES = ("sluice.v1.GatewayConfig", "sluice.v1.GatewayCluster", "sluice.v1.G
 _REFLECTION = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo"
 
 
-def run(report):
+def run(report, trio, client):
+    """`client` is the folder in which the Python package is installed."""
     report.title("The guide for API clients")
-    with Trio(report) as trio:
-        folder = trio.lab.path("guide")
-        os.makedirs(folder)
-        for name in os.listdir(_GUIDES):
-            if name.endswith(".py"):
-                shutil.copy(os.path.join(_GUIDES, name), folder)
-        trio.any().cli("cluster", "certificate", "me", "--role", "provisioner", "--directory", folder)
-        with open(os.path.join(_GUIDES, "api-client.md"), encoding="utf-8") as file:
-            blocks = _BLOCK.findall(file.read())
-        environment = os.environ | {"PYTHONPATH": pypi.install_client(trio.lab.path("client"))}
-        counts = {}
-        for kind, text in blocks:
-            number = counts[kind] = counts.get(kind, 0) + 1
-            _example(report, trio, folder, kind, number, text, environment)
-        report.check("there are examples of curl and of Python", counts.get("sh", 0) >= 3
-                     and counts.get("python", 0) >= 1, counts)
-        trio.hashes_equal()
-        links = trio.any().cli("get", "vlanLinks", "-o", "name").stdout
-        report.check("what they have made is there, and what they removed is not",
-                     "gw/100" in links and "gw/101" in links and "gw/102" not in links, links)
-        _reflection(report, trio, folder)
-        if IS_THOROUGH:
-            ansible_recipe.check(report, trio, folder, os.path.join(_GUIDES, "api-client.md"))
+    folder = trio.lab.path("guide")
+    os.makedirs(folder)
+    for name in os.listdir(_GUIDES):
+        if name.endswith(".py"):
+            shutil.copy(os.path.join(_GUIDES, name), folder)
+    trio.any().cli("cluster", "certificate", "me", "--role", "provisioner", "--directory", folder)
+    with open(os.path.join(_GUIDES, "api-client.md"), encoding="utf-8") as file:
+        blocks = _BLOCK.findall(file.read())
+    environment = os.environ | {"PYTHONPATH": client}
+    counts = {}
+    for kind, text in blocks:
+        number = counts[kind] = counts.get(kind, 0) + 1
+        _example(report, trio, folder, kind, number, text, environment)
+    report.check("there are examples of curl and of Python", counts.get("sh", 0) >= 3
+                 and counts.get("python", 0) >= 1, counts)
+    trio.hashes_equal()
+    links = trio.any().cli("get", "vlanLinks", "-o", "name").stdout
+    report.check("what they have made is there, and what they removed is not",
+                 "gw/100" in links and "gw/101" in links and "gw/102" not in links, links)
+    _reflection(report, trio, folder)
+    if IS_THOROUGH:
+        ansible_recipe.check(report, trio, folder, os.path.join(_GUIDES, "api-client.md"))
 
 
 def _example(report, trio, folder, kind, number, text, environment):

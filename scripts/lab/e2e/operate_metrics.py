@@ -26,12 +26,12 @@ from ..gateway import Gateway
 from ..management import Management
 from ..netns import PATIENCE, Lab, LabError, inside, run_ahead, wait_until
 from ..netns import run as execute
-from ..parts import Part
+from ..parts import Part, Tier
 from ..report import Report
 from ..wire import BROADCAST, Tag, ethernet
 from ..witness import Witness
 
-PART = Part(packages=("prometheus",), command="soak operate")
+PART = Part(packages=("prometheus",), command="soak operate", tier=Tier.CI)
 SHIPPED = Path(__file__).parents[3] / "packaging" / "monitoring"
 A, B, WITNESS = "gw-a", "gw-b", "w-1"
 METRICS, QUERIES = 7480, 9090

@@ -17,13 +17,13 @@ from ..expectations import is_empty
 from ..management import API
 from ..netns import PATIENCE, LabError, inside, wait_until
 from ..netns import run as execute
-from ..parts import IS_THOROUGH, Part, Weight
+from ..parts import IS_THOROUGH, Part, Tier, Weight
 from ..report import Report
 from ..wire import ethernet
 from .pair import COMPUTE, GATEWAYS, VID, VNI, Pair
 
-PART = Part(weight=Weight.HEAVY, packages=("chromium", "chromium-driver", "libnss3-tools", "fonts-dejavu-core", "python3-venv"),
-            command="soak operate")
+PART = Part(weight=Weight.LONGEST, packages=("chromium", "chromium-driver", "libnss3-tools", "fonts-dejavu-core", "python3-venv"),
+            command="soak operate", tier=Tier.CI)
 MARKUP = '<img src=x onerror="document.title=1"><b>bold</b> &amp; </td><script>alert(1)</script>'
 STATION, UNLINKED = "52:54:00:12:ab:cd", 999
 # After a slow refresh the page rests for up to 20 s, and a change may have just missed that refresh.

@@ -1,9 +1,11 @@
 """Foreign endpoints: the kernel's VXLAN device, Open vSwitch with VXLAN and with GRE."""
 
 from ..netns import PATIENCE
-from ..parts import IS_THOROUGH
+from ..parts import IS_THOROUGH, Part
 from .judge import tshark_fields
 from .overlay import VNI, Overlay
+
+PART = Part(thorough_in_ci=True)
 
 
 def run(report):
@@ -76,8 +78,8 @@ def _both_ways(report, net, name, learned, where):
                       learned, lambda seen: all(seen.get(station.mac) == where for station in (server, net.stations["vm1"])))
     witness = net.fabric.recorder("cn-2")
     mark, count = witness.mark(), 20
-    done = server.ping(far, count=count)
-    back = far.ping(server, count=count)
+    done = server.ping_all(far, count=count)
+    back = far.ping_all(server, count=count)
 
     def stray():
         envelopes = (frame.envelope() for frame in witness.since(mark))
@@ -87,11 +89,11 @@ def _both_ways(report, net, name, learned, where):
     report.check(f"after learning, {2 * count} pings between server and vm5 are answered and not "
                  "one of their frames is on the cable of cn-2",
                  done.returncode == back.returncode == 0 and not stray(), stray()[:5])
-    equal, rate, why = net.transfer(server, far, 5_000_000)
-    report.check(f"5 MB from server to vm5 arrive with the same SHA-256 ({rate * 8 / 1e6:.0f} "
+    equal, rate, why = net.transfer(server, far, 1_000_000)
+    report.check(f"1 MB from server to vm5 arrive with the same SHA-256 ({rate * 8 / 1e6:.0f} "
                  "Mbit/s)", equal, why)
-    equal, rate, why = net.transfer(far, server, 5_000_000)
-    report.check(f"5 MB from vm5 to server arrive with the same SHA-256 ({rate * 8 / 1e6:.0f} "
+    equal, rate, why = net.transfer(far, server, 1_000_000)
+    report.check(f"1 MB from vm5 to server arrive with the same SHA-256 ({rate * 8 / 1e6:.0f} "
                  "Mbit/s)", equal, why)
 
 

@@ -184,6 +184,8 @@ def run(report: Report) -> None:
         net = Network(lab)
         net.gateway.start(_SITE)
         report.check("LACP bundles both members", net.wait_members(*_MEMBERS), net.switch.appctl("lacp/show", "bond0"))
+        report.eventually("`sluice lags` lists them", lambda: net.gateway.said("lags"),
+                          lambda seen: all(member in seen for member in _MEMBERS))
         net.redistribute()
         report.check("servers reach machines through tunnels over IPv4 and IPv6", net.forwards(), net.status())
         report.check("the VTEP answers ping", net.answers_ping(), net.status())

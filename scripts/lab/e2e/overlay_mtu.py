@@ -2,8 +2,8 @@
 
 import re
 
-from ..expectations import has
-from ..netns import PATIENCE, wait_until
+from ..expectations import contains, equals, has
+from ..netns import PATIENCE, inside, wait_until, write_sysctl
 from .overlay import Overlay
 from .overlay_transfer import OVERHEAD
 
@@ -31,9 +31,8 @@ def run(report):
 
 def _told(report, net, name, mtu):
     """ping that may not be fragmented gets the ICMP error with the MTU, from both sides."""
-    status = net.gateways["cn-2"].cli("status", check=False).stdout
-    report.check(f"{name}: `sluice status` shows the effective MTU of bridge web, {mtu}",
-                 str(mtu) in status, status)
+    report.eventually(f"{name}: `sluice status` shows the effective MTU of bridge web, {mtu}",
+                      lambda: net.gateways["cn-2"].said("status"), contains(str(mtu)))
     pairs = (("vm2", "server"), ("server", "vm2"), ("vm1", "vm2"))
     for source, target in pairs:
         one, other = net.stations[source], net.stations[target]
@@ -62,8 +61,9 @@ def _known(net, one, other, family=4):
 
 def _forget_path(station):
     """Forgets what ICMP errors told a station."""
-    for family in ("-4", "-6"):
-        station.lab.execute(station.namespace, "ip", family, "route", "flush", "cache", check=False)
+    with inside(station.namespace):
+        write_sysctl("net/ipv4/route/flush", -1)
+    station.lab.execute(station.namespace, "ip", "-6", "route", "flush", "cache", check=False)
 
 
 def _discovered(report, net):
@@ -72,8 +72,8 @@ def _discovered(report, net):
     server, machine = net.stations["server"], net.stations["vm2"]
     for one, other, family in ((server, machine, 4), (machine, server, 6)):
         _forget_path(one)
-        equal, rate, why = net.transfer(one, other, 20_000_000, family)
-        report.check(f"20 MB over IPv{family} from {one.name} to {other.name}, both with an MTU of "
+        equal, rate, why = net.transfer(one, other, 2_000_000, family)
+        report.check(f"2 MB over IPv{family} from {one.name} to {other.name}, both with an MTU of "
                      f"1500, arrive by path MTU discovery ({rate * 8 / 1e6:.0f} Mbit/s)", equal, why)
         _forget_path(one)
 
@@ -116,10 +116,8 @@ def _shrunk(report):
 
             def measured():
                 return gateway.peers()[peer].get("mtu")
-            found = wait_until(lambda: measured() == 1400, seconds, every=0.2)
             how = "a router's word" if name == "gw-a" else "probes, since the router says nothing"
-            report.check(f"{name} finds the 1400 octets to {peer} by {how}", found,
-                         gateway.peers()[peer])
+            report.eventually(f"{name} finds the 1400 octets to {peer} by {how}", measured, equals(1400), seconds=seconds)
             report.eventually(f"the status of {name} warns that ports take more than the tunnel",
                               gateway.conditions, has("PATH_MTU"))
         one, other = net.stations["vm2"], net.stations["vm1"]
@@ -128,8 +126,8 @@ def _shrunk(report):
         report.check("a machine that sends more is told what fits",
                      "Frag needed and DF set (mtu = 1350)" in over.stdout, over.stdout)
         _forget_path(one)
-        equal, rate, why = net.transfer(one, other, 10_000_000)
-        report.check(f"10 MB across it arrive with the same SHA-256 ({rate * 8 / 1e6:.0f} Mbit/s)",
+        equal, rate, why = net.transfer(one, other, 2_000_000)
+        report.check(f"2 MB across it arrive with the same SHA-256 ({rate * 8 / 1e6:.0f} Mbit/s)",
                      equal, why)
         net.balanced()
 

@@ -8,7 +8,6 @@ compute host, to all and to one station, and are looked at wherever they could b
 
 import concurrent.futures
 import json
-import os
 import signal
 import time
 
@@ -18,7 +17,7 @@ from ..foreign import KernelBridge
 from ..gateway import Gateway
 from ..management import Management
 from ..netns import PATIENCE, Lab, LabError, held_up, run, running_ahead, wait_until
-from ..tally import Place, Tally, Way
+from ..tally import PER_SECOND, Place, Tally, Way
 from ..witness import Witness
 
 GATEWAYS = ("gw-a", "gw-b")
@@ -31,9 +30,10 @@ _DROP_HOST_MESSAGES = "6,40 0 0 36,21 0 3 4789,32 0 0 46,21 0 1 255,6 0 0 2,6 0 
 UP, DOWN = "overlay to segment", "segment to overlay"
 UP_ONE, DOWN_ONE = "machine to server", "server to machine"  # known to each other
 
-# How long streams must have passed without loss before the next fault: by then the cluster has committed
-# an epoch in which everybody may take over again.
-REARMED_SECONDS = float(os.environ.get("SLUICE_LAB_REARMED_SECONDS", 3 + 2 * timers.LEASE_SECONDS))
+# After so long the cluster has committed an assignment under which either gateway may take over again.
+REARMED_SECONDS = 3 + 2 * timers.LEASE_SECONDS
+# How long the streams must pass without loss to count as steady.
+STEADY_SECONDS = 2 * timers.LEASE_SECONDS if timers.FAILOVER else 2.0
 
 
 def site(fabric, physical, names=(*GATEWAYS, COMPUTE)):
@@ -171,8 +171,8 @@ class Pair:
         return None
 
     def settle(self):
-        """Waits until all run, agree on a leader and the site, and have tunnels; with streams, until these
-        have passed since for long enough that another fault may come. False when they do not."""
+        """Waits until all run, agree on a leader and the site, and have tunnels; with streams, until another
+        fault may come and these are steady. False when they do not."""
         if not wait_until(lambda: self.leader() is not None, 60, 0.1):
             raise LabError("no gateway knows a leader")
         names = set(self.gateways)
@@ -185,7 +185,8 @@ class Pair:
             if not gateway.wait_peers(*(names - {name}), seconds=60):
                 raise LabError(f"{name} does not have all its tunnels: {gateway.peers()}")
         if self.streams:
-            return self.streams.wait_flow(REARMED_SECONDS, 60, self.streams.mark())
+            wait_until(self.is_redundant, REARMED_SECONDS, 0.05)  # in vain where a scene has left one gateway on purpose
+            return self.streams.wait_flow(STEADY_SECONDS, 60, self.streams.mark())
         return True
 
     def is_redundant(self):
@@ -220,7 +221,7 @@ class Pair:
             UP: Way((self.stations, "control"), VID, "server"),
             DOWN: Way((self.stations, "server"), VID, "control")}, places)
 
-    def watch(self):
+    def watch(self, per_second=PER_SECOND):
         """Starts the streams. What a gateway puts on the segment is looked at on the trunk's cable, too."""
         places = {"server": Place(self.stations, "server", VID)}
         places |= {f"guest of {name}": Place(self.stations, name) for name in self.gateways}
@@ -234,7 +235,7 @@ class Pair:
             UP: Way(above, None, "server", (*beside, *trunks)),
             DOWN: Way(below, VID, machine, beside),
             UP_ONE: Way(above, None, "server", (*beside, *trunks), DOWN_ONE),
-            DOWN_ONE: Way(below, VID, machine, beside, UP_ONE)}, places)
+            DOWN_ONE: Way(below, VID, machine, beside, UP_ONE)}, places, per_second)
 
     def forwarder(self, seconds=PATIENCE):
         """The gateway from whose trunk the newest broadcast of the overlay came."""

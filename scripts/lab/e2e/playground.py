@@ -11,14 +11,14 @@ import urllib.parse
 from .. import netns
 from ..browser import Browser
 from ..netns import PATIENCE, Lab, inside, wait_until
-from ..parts import Part, Weight
+from ..parts import Part, Tier, Weight
 from ..play.site import BRIDGES, GATEWAYS
 from ..report import Report
 from ..terminal import Terminal
 from .operate_web import Page
 
 PART = Part(weight=Weight.HEAVY, packages=("chromium", "chromium-driver", "libnss3-tools", "fonts-dejavu-core"),
-            command="soak operate")
+            command="soak operate", tier=Tier.CI)
 DEMO = str(pathlib.Path(__file__).resolve().parents[2] / "demo")
 PROMPT = r"play\$ "
 # An ordinary user without capabilities, who can still read the tree.

@@ -5,14 +5,14 @@ whichever of them the tree uses, and the other takes over. Frames between the sw
 import functools
 
 from ..numbered import speak
-from ..parts import Part, Weight
+from ..parts import Part, Tier, Weight
 from ..tally import Place, Tally, Way
 from ..timers import check_lossless
 from .pair import COMPUTE, DOWN, DOWN_ONE, GATEWAYS, UP, UP_ONE, VID, Pair
 from .redundancy_lease import judge_return, play, whole
 from .redundancy_ring import ACROSS, Tree, fails
 
-PART = Part(weight=Weight.LONGEST, command="soak ring")
+PART = Part(weight=Weight.LONGEST, command="soak ring", tier=Tier.CI)
 SILENT = 200  # a station that says one word and then listens
 BURST = 64  # frames that a worker takes from a device at once
 UP_SILENT = "overlay to a silent station"

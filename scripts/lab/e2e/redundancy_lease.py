@@ -1,8 +1,8 @@
 """Mode `lease` over two gateways: whatever fails, a broadcast is on the wire once and at each overlay host
 once, and another gateway takes over.
 
-By default a gateway is killed, loses its trunk, and is cut off. With SLUICE_LAB_FAULTS, as ./scripts/soak lease
-has it, all other kinds follow, and then so many random ones, drawn with SLUICE_LAB_SEED.
+By default a gateway is killed, loses its trunk, and is cut off. A thorough run adds all other kinds. With
+SLUICE_LAB_FAULTS, as ./scripts/soak lease has it, so many random ones follow, drawn with SLUICE_LAB_SEED.
 
 Gaps are measured and printed. They are judged only on request, for a machine that does not stall: no gap may be longer than
 SLUICE_LAB_GAP_MS, and faults may lose SLUICE_LAB_LOST_MS of a stream at p99.
@@ -16,15 +16,15 @@ import random
 import time
 
 from .. import figures
-from ..expectations import contains, has, lacks
+from ..expectations import contains, equals, has, lacks
 from ..netns import LabError, wait_until
 from ..parts import IS_THOROUGH, Part, Weight
 from ..tally import PER_SECOND
 from ..timers import LEASE_SECONDS, Stalls, check_lossless
 from . import aftermath
-from .pair import COMPUTE, DOWN, DOWN_ONE, GATEWAYS, REARMED_SECONDS, UP, UP_ONE, VID, WITNESS, Pair
+from .pair import COMPUTE, DOWN, DOWN_ONE, GATEWAYS, STEADY_SECONDS, UP, UP_ONE, VID, WITNESS, Pair
 
-PART = Part(weight=Weight.LONGEST)
+PART = Part(weight=Weight.LONGEST, thorough_in_ci=True)
 FAULTS = int(os.environ.get("SLUICE_LAB_FAULTS", "0"))
 SEED = int(os.environ.get("SLUICE_LAB_SEED", "1"))
 GAP_MS = float(os.environ.get("SLUICE_LAB_GAP_MS", "inf"))
@@ -46,13 +46,14 @@ def run(report):
         steady(report, pair)
         planned(report, pair)
         _late(report, pair)
-        if FAULTS:
+        if FAULTS or IS_THOROUGH:
             _named(report, pair)
             _leaders(report, pair)
             _leaderless(report, pair)
-            random_faults(report, pair, FAULTS, SEED)
         else:
             _named(report, pair, 3)
+        if FAULTS:
+            random_faults(report, pair, FAULTS, SEED)
         whole(report, pair.streams)
         if FAULTS:
             _underlay(report, pair)
@@ -105,9 +106,8 @@ def _without_interface(report, pair):
     other = pair.gateways[next(one for one in GATEWAYS if one != name)]
     trunk = next(trunk for trunk in pair.physical()["trunks"] if trunk["host"] == name)
     other.apply(json.dumps({"trunks": [trunk | {"interface": "trnuk"}]}))
-    report.check(f"the trunk of {name} names no interface: {other.name} forwards, and says that it alone can",
-                 other.wait_reason("SINGLE_FAILURE") and wait_until(lambda: pair.holder() == other.name, _PATIENCE, 0.1),
-                 other.reasons())
+    report.eventually(f"the trunk of {name} names no interface: {other.name} forwards", pair.holder, equals(other.name))
+    report.eventually("and says that it alone can", other.conditions, has("SINGLE_FAILURE"))
     refused = other.cli("drain", other.name, check=False)
     report.check("and is not drained", refused.returncode != 0, refused.stdout)
     other.apply(json.dumps({"trunks": [trunk]}))
@@ -128,10 +128,10 @@ def _control(report, pair):
 
 def steady(report, pair):
     streams = pair.streams
-    report.check("the streams pass", streams.wait_flow(1, 30))
+    report.check("the streams pass", streams.wait_flow(0.2, 30))
     report.check("and are steady once every gateway has its lease", pair.settle())
     first, stalls = streams.mark(), Stalls()
-    streams.wait_flow(REARMED_SECONDS, 30, first)
+    streams.wait_flow(2 * STEADY_SECONDS, 30, first)
     last = streams.delivered(*((way, place) for way in _WAYS for place in _guests(streams, way)))
     for way in _WAYS:
         outcome, missing = _missed(streams, way, first, last)
@@ -187,9 +187,9 @@ def planned(report, pair):
     rest.cli("undrain", other)
     pair.forwarder()
     host.restart(seconds=60)
+    report.eventually(f"{name} is still drained after a restart", host.conditions, has("DRAINED"))
     pair.settle()
-    report.check(f"{name} is still drained after a restart", pair.forwarder() == other and
-                 host.wait_reason("DRAINED"), host.reasons())
+    report.check("and forwards nothing", pair.forwarder() == other)
     rest.cli("undrain", name)
     pair.settle()
     report.check("and forwards nothing for being called back", pair.forwarder() == other)

@@ -6,12 +6,12 @@ SLUICE_LAB_LINKS says how many; ./scripts/soak many has all 4094, which three da
 import json
 import os
 
-from ..parts import Part, Weight
+from ..parts import Part, Tier, Weight
 from . import rebalancing
 from .pair import COMPUTE, VID, VNI, Pair
 from .redundancy_lease import judge, play
 
-PART = Part(weight=Weight.HEAVY)
+PART = Part(weight=Weight.HEAVY, tier=Tier.CI)
 LINKS = int(os.environ.get("SLUICE_LAB_LINKS", "500"))
 ROUNDS = int(os.environ.get("SLUICE_LAB_ROUNDS", "2"))
 SAMPLE = sorted({LINKS * ninths // 9 for ninths in range(1, 9)} - {0, VID})

@@ -20,7 +20,7 @@ from ..timers import LEASE_SECONDS
 from .pair import DOWN_ONE, GATEWAYS, UP_ONE, VID, Pair, site
 from .redundancy_lease import LASTS, judge, judge_loss, judge_planned, lead, play, steady, summarize, whole
 
-PART = Part(weight=Weight.LONGEST)
+PART = Part(weight=Weight.LONGEST, thorough_in_ci=True)
 ROUNDS = int(os.environ.get("SLUICE_LAB_ROUNDS", "1"))
 _REDIRECTED = 50  # frames
 _EXPLAIN_MS = 300 + 2000 * LEASE_SECONDS  # a loss that is rare and hard to bring about again: the logs are printed
@@ -197,12 +197,9 @@ def run(report):
                 for name in GATEWAYS if IS_THOROUGH else sample:
                     fault = play(bond, lambda cause=cause, name=name: cause(name))
                     judge(report, f"{name}: {what}", fault)
-                    rearmed = bond.is_redundant()
+                    rearmed = report.eventually("and either gateway may fail again", bond.is_redundant)
                     if fault.lost_ms > _EXPLAIN_MS or not rearmed:
                         bond.show_logs(40)
-                    if not rearmed:
-                        report.eventually(f"{name}: {what}: either gateway may fail again, but only after a wait",
-                                          bond.is_redundant)
                     faults.setdefault(what, []).append(fault)
                     if cause in (bond.stop, bond.drain):
                         judge_planned(report, f"{name}: {what}", fault)

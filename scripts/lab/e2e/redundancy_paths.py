@@ -4,31 +4,21 @@ import contextlib
 import socket
 
 from ..capture import Port
+from ..expectations import contains, has
 from ..netns import wait_until
-from ..parts import Part, Weight
 from ..timers import Stalls, check_lossless
-from .pair import COMPUTE, GATEWAYS, VNI, WITNESS, Pair
-from .redundancy_lease import whole
+from .pair import COMPUTE, GATEWAYS, VNI, WITNESS
 
-PART = Part(weight=Weight.HEAVY)
 _LOST = "HEARTBEAT_PATH_LOST"
 _PATIENCE = 30
 
 
-class _Pair(Pair):
-    TIMERS = {"heartbeatInterval": "100ms", "multiplier": 5}  # noqa: RUF012
-
-
-def run(report):
+def run(report, pair):
     report.title("Heartbeats on two paths")
-    with _Pair(report) as pair:
-        pair.form()
-        pair.watch()
-        report.check("the streams pass, and no path is lost", pair.settle() and _is_well(pair))
-        _underlay(report, pair)
-        _switch(report, pair)
-        _cable(report, pair)
-        whole(report, pair.streams)
+    report.check("no path is lost", _is_well(pair))
+    _underlay(report, pair)
+    _switch(report, pair)
+    _cable(report, pair)
 
 
 def _is_well(pair):
@@ -56,10 +46,8 @@ def _unicast_targets(pair):
 def _underlay(report, pair):
     gateway = pair.gateways[GATEWAYS[0]]
     mend = pair.drop_host_messages(gateway.name)
-    report.check("the underlay drops heartbeats: status names that path, and the one that is left",
-                 gateway.wait_reason(_LOST)
-                 and wait_until(lambda: "if the management network fails" in gateway.said("status"), _PATIENCE, 0.1),
-                 gateway.said("status"))
+    report.eventually("the underlay drops heartbeats: status names that path", gateway.conditions, has(_LOST))
+    report.eventually("and the one that is left", lambda: gateway.said("status"), contains("if the management network fails"))
     mend()
     report.check("and both findings end with the fault", _is_well(pair), gateway.reasons())
 

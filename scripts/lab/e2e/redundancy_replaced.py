@@ -10,40 +10,32 @@ import shutil
 
 from ..expectations import lacks
 from ..netns import wait_until
-from ..parts import IS_THOROUGH, Part, Weight
+from ..parts import IS_THOROUGH
 from ..timers import Stalls, check_lossless
-from .pair import GATEWAYS, REARMED_SECONDS, WITNESS, Pair
+from .pair import GATEWAYS, REARMED_SECONDS, STEADY_SECONDS, WITNESS
 from .redundancy_lease import judge, play
 
-PART = Part(weight=Weight.LONGEST)
 
-
-def run(report):
+def run(report, pair):
     report.title("A gateway that is lost for good is replaced")
-    with Pair(report) as pair:
-        pair.form()
-        pair.watch()
-        pair.settle()
-        kept, lost = GATEWAYS
-        rest, gone = pair.gateways[kept], pair.gateways[lost]
-        gone.kill()
-        report.check(f"{lost} is killed, and {kept} forwards",
-                     pair.streams.wait_flow(REARMED_SECONDS, 30, pair.streams.mark()))
-        _remove(report, pair, rest, lost)
-        shutil.rmtree(gone.path("state"))
-        os.remove(gone.site_file)
-        gone.restart(ready=False)
-        gone.wait_api(60)
-        gone.cli("cluster", "join", "-", "--timeout", "60s", text=rest.token("gateway"), timeout=90)
-        report.check("another one joins in its place, and both vote again",
-                     rest.wait_voters(*GATEWAYS, WITNESS, seconds=60), rest.cluster())
-        report.eventually("who could take over is known again", rest.conditions, lacks("NO_FAILOVER"))
-        pair.settle()
-        name = pair.forwarder()
-        judge(report, f"{name}, which forwards: kill -9 and a start", play(pair, lambda: pair.kill(name)))
-        if IS_THOROUGH:
-            _remove(report, pair, rest, WITNESS)
-        pair.streams.stop()
+    kept, lost = GATEWAYS
+    rest, gone = pair.gateways[kept], pair.gateways[lost]
+    gone.kill()
+    report.check(f"{lost} is killed, and {kept} forwards",
+                 rest.wait_reason("MEMBER_SILENT") and pair.streams.wait_flow(STEADY_SECONDS, 30, pair.streams.mark()))
+    _remove(report, pair, rest, lost)
+    shutil.rmtree(gone.path("state"))
+    os.remove(gone.site_file)
+    gone.restart(seconds=60)
+    gone.cli("cluster", "join", "-", "--timeout", "60s", text=rest.token("gateway"), timeout=90)
+    report.check("another one joins in its place, and both vote again",
+                 rest.wait_voters(*GATEWAYS, WITNESS, seconds=60), rest.cluster())
+    report.eventually("who could take over is known again", rest.conditions, lacks("NO_FAILOVER"))
+    pair.settle()
+    name = pair.forwarder()
+    judge(report, f"{name}, which forwards: kill -9 and a start", play(pair, lambda: pair.kill(name)))
+    if IS_THOROUGH:
+        _remove(report, pair, rest, WITNESS)
 
 
 def _remove(report, pair, rest, name):

@@ -10,10 +10,10 @@ from ..expectations import equals
 from ..foreign import OpenVswitch
 from ..gateway import Gateway
 from ..netns import Lab, run as execute, wait_until
-from ..parts import IS_THOROUGH, Part, Weight
+from ..parts import IS_THOROUGH, Part
 from ..tally import Place, Tally, Way
 
-PART = Part(weight=Weight.LONGEST)
+PART = Part(thorough_in_ci=True)
 VID = 10
 SWITCHES = ("sw1", "sw2")
 GATEWAYS = ("gw-a", "gw-b")

@@ -110,17 +110,15 @@ class Rig:
         The next frame waits until the one before was received: frames on two wires have no order
         of their own.
         """
+        captured = self._captured()
         before, drops, consumed = self._counts()
         marks = {wire: port.recorder.mark() for wire, port in self.ports.items()}
         for number, (wire, raw) in enumerate(sent, start=1):
             self.ports[wire].send(raw)
-            goal = before["received"] + number
-            wait_until(lambda: self.gateway.accounting()["received"] >= goal, PATIENCE)
+            self._wait_handled(before["received"] + number)
         after, drops_after, consumed_after = self._counts()
-        count = after["sent"] - before["sent"]
-        # Briefly: the count includes loop probes, which are not recorded.
-        wait_until(lambda: sum(port.recorder.mark() - marks[wire]
-                               for wire, port in self.ports.items()) >= count, 1)
+        # Briefly: the count includes frames for wires that have no capture.
+        wait_until(lambda: self._captured() - captured >= after["sent"] - before["sent"], 1)
         copies = {wire: [frame.raw for frame in port.recorder.since(marks[wire])]
                   for wire, port in self.ports.items()}
         return Outcome({wire: frames for wire, frames in copies.items() if frames},
@@ -140,6 +138,17 @@ class Rig:
         found = outcome.differences(wanted, {drop: 1} if drop else {},
                                     {consumed: 1} if consumed else {})
         return self.report.check(claim, not found, found)
+
+    def _captured(self):
+        return sum(port.recorder.total() for port in self.ports.values())
+
+    def _wait_handled(self, received):
+        """Waits until the daemon has received so many frames, and holds none of them or their copies."""
+        def is_handled():
+            line = self.gateway.accounting()
+            return (line["received"] >= received and line["received"] + line["originated"] + line["copied"]
+                    == line["sent"] + line["consumed"] + line["dropped"])
+        wait_until(is_handled, PATIENCE, 0.005)
 
     def _counts(self):
         accounting = self.gateway.read("accounting", check=False)

@@ -4,7 +4,7 @@ import time
 
 from ..expectations import equals, is_balanced
 from ..netns import PATIENCE, wait_until
-from .frames import ALL, frame, q
+from ..wire import BROADCAST, Tag, ethernet
 from .rig import Rig
 
 VIDS = range(1, 4095)
@@ -21,7 +21,7 @@ hosts: [{{name: gw-a}}]
 bridges:
 {bridges}
 gatewayBridges: [{{name: gw}}]
-trunks: [{{name: t1, gatewayBridge: gw, host: gw-a, interface: t1}}]
+trunks: [{{name: t1, gatewayBridge: gw, host: gw-a, interface: t1, stormControl: {{broadcast: unlimited}}}}]
 vlanLinks:
 {links}
 """
@@ -33,7 +33,7 @@ def far_side():
                       for vid in VIDS)
     return f"""\
 gatewayBridges: [{{name: far}}]
-trunks: [{{name: t2, gatewayBridge: far, host: gw-a, interface: t2}}]
+trunks: [{{name: t2, gatewayBridge: far, host: gw-a, interface: t2, stormControl: {{broadcast: unlimited}}}}]
 vlanLinks:
 {links}
 """
@@ -42,6 +42,10 @@ vlanLinks:
 def station(vid):
     """The address of the station in a VLAN; one address would do, but this also fills the table."""
     return f"52:54:00:01:{vid >> 8:02x}:{vid & 0xff:02x}"
+
+
+def _frame(vid, destination, source):
+    return ethernet(destination, source, 0x88B5, bytes(range(100)), (Tag(vid, pcp=3),))
 
 
 def run(report):
@@ -53,7 +57,7 @@ def run(report):
         report.say(f"4094 VLAN links, each to its own bridge, are applied and programmed in {time.monotonic() - began:.2f} s.")
         rig.apply(far_side())
         rig.gateway.wait_link_up(2)
-        _forward(report, rig, "t1", "t2", ALL)
+        _forward(report, rig, "t1", "t2", BROADCAST)
         _forward(report, rig, "t2", "t1", None)
 
         def entries():
@@ -72,22 +76,23 @@ def _forward(report, rig, source, target, destination):
         for vid in vids[start:start + BURST]:
             far = 4095 - vid
             if destination:
-                sent, wanted = ((frame(q(number, 3), dst=destination, src=station(vid)))
+                sent, wanted = (_frame(number, destination, station(vid))
                                 for number in (vid, far))
             else:  # the station of bridge b`far` learned behind t1 in VLAN `far`
-                sent, wanted = ((frame(q(number, 3), dst=station(far), src="52:54:00:02:00:01"))
+                sent, wanted = (_frame(number, station(far), "52:54:00:02:00:01")
                                 for number in (vid, far))
             expected[far] = wanted
             rig.ports[source].send(sent)
         count = len(expected)
-        _wait_count(rig, target, mark + count)
+        if not _wait_count(rig, target, mark + count):
+            break
     got = {seen.vid: seen.raw for seen in rig.ports[target].recorder.since(mark)}
     wrong = [vid for vid in expected if got.get(vid) != expected[vid]]
     number = rig.ports[target].recorder.mark() - mark
     kind = "broadcast" if destination else "unicast"
     report.check(f"a {kind} in each of the 4094 VLANs of {source} leaves {target} once, in the right "
                  "VLAN", not wrong and number == len(expected),
-                 f"{len(wrong)} wrong or missing, first VLANs {wrong[:5]}; {number} frames captured")
+                 f"{len(wrong)} wrong or missing, first VLANs {wrong[:5]}; {number} frames captured; {rig.gateway.drops()}")
 
 
 def _wait_count(rig, wire, count):

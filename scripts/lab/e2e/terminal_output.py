@@ -30,7 +30,7 @@ def on_terminal(gateway: Gateway, line: str) -> list[str]:
 
 
 def check(report: Report, gateway: Gateway) -> None:
-    for line in ("status", "ports", "cluster status", "history"):
+    for line in ("status", "ports", "cluster status", "history", "tunnels", "underlay"):
         lines = on_terminal(gateway, line)
         report.check(f"`sluice {line}` fits a terminal of {_COLUMNS} columns",
                      len(lines) > 1 and max(map(len, lines)) <= _COLUMNS, "\n".join(lines))

@@ -15,7 +15,7 @@ from scapy.layers.vxlan import VXLAN
 from scapy.packet import Raw
 
 from ..fabric import device_mac
-from ..netns import PATIENCE, wait_until
+from ..netns import wait_until
 from ..wire import Frame
 from .rig import Outcome, Rig, _grown
 
@@ -135,10 +135,9 @@ class TunnelRig(Rig):
         marks = {wire: port.recorder.mark() for wire, port in self.ports.items()}
         for wire, raw in sent:
             self.send(wire, raw)
-            wait_until(lambda: self.gateway.accounting()["received"] >= self._sent, PATIENCE)
+            self._wait_handled(self._sent)
         after, drops, consumed = self._counts()
-        wait_until(lambda: sum(port.recorder.mark() for port in self.ports.values())
-                   >= after["sent"], 1)
+        wait_until(lambda: self._captured() >= after["sent"], 1)
         copies = {wire: [frame.raw for frame in port.recorder.since(marks[wire])]
                   for wire, port in self.ports.items() if wire != "up0"}
         copies["up0"] = sorted(filter(None, map(read, self.ports["up0"].recorder.since(

@@ -21,11 +21,13 @@ class CatalogTest(unittest.TestCase):
 
     def test_each_family_has_a_part_in_ci(self):
         # Installing and starting Neutron takes minutes. CI tests the drivers' client and their plan in `python_client`.
-        families = {name.partition("_")[0] for name in self.parts if "_" in name} - {"chaos", "openstack"}
-        self.assertLessEqual(families, {name.partition("_")[0] for name in catalog.select(self.parts)})
+        in_ci = catalog.select(self.parts) | catalog.select(self.parts, "ci")
+        families = {name.partition("_")[0] for name in self.parts if "_" in name} - {"openstack"}
+        self.assertLessEqual(families, {name.partition("_")[0] for name in in_ci})
 
-    def test_ci_repeats_only_the_demo(self):
-        self.assertEqual(catalog.select(self.parts).keys() & catalog.select(self.parts, "ci").keys(), {"demo"})
+    def test_ci_repeats_only_the_demo_and_thorough_parts(self):
+        thorough = {name for name, part in self.parts.items() if part.thorough_in_ci}
+        self.assertEqual(catalog.select(self.parts).keys() & catalog.select(self.parts, "ci").keys(), {"demo", *thorough})
 
     def test_a_part_outside_ci_needs_a_command(self):
         with self.assertRaises(ValueError):
