@@ -34,6 +34,8 @@ def _announces(station):
 def _missed(report, pair):
     """The switch misses the first announcement of a station that says nothing, and goes on to send to the old gateway,
     whose link is up."""
+    # The announcements are counted, so those that the previous fault has caused must be over.
+    pair.streams.wait_flow(REARMED_SECONDS, PATIENCE, pair.streams.mark())
     old = pair.forwarder()
     name = next(gateway for gateway in GATEWAYS if gateway != old)
     pair.streams.stop()
