@@ -182,6 +182,6 @@ def _dead_members(site: Site) -> None:
                      and f"{_SECOND} does not answer" in done.stderr, done)
     site.pair.witness.kill()
     site.check_one_finding(_FIRST, "NO_LEADER host", "LEASE_LOST", "MEMBER_SILENT")
-    done = site.show(COMPUTE, "status", "--all-hosts")
-    report.check("without a leader, the hosts that are left still answer",
-                 done.returncode == _UNAVAILABLE and done.stdout.count("[LEASE_LOST]") == len(_HOSTS) - 1, done)
+    report.eventually("without a leader, the hosts that are left still answer",
+                      lambda: site.ask(COMPUTE, "status", "--all-hosts"),
+                      lambda done: done.returncode == _UNAVAILABLE and done.stdout.count("[LEASE_LOST]") == len(_HOSTS) - 1)
