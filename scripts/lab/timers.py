@@ -10,7 +10,7 @@ from .netns import stolen_seconds
 from .report import Report
 
 _IS_DEFAULT = os.environ.get("SLUICE_LAB_TIMERS") == "default"
-_INTERVAL_MS, _MULTIPLIER = (5, 4) if _IS_DEFAULT else (100, 5)
+_INTERVAL_MS, _MULTIPLIER = (5, 4) if _IS_DEFAULT else (100, 10)
 
 # The value of the site's key `failover`; None leaves the key out.
 FAILOVER: dict[str, str | int] | None = (
