@@ -150,7 +150,8 @@ build_old_release() {
         git show "$commit:Cargo.toml" | awk "$sections !is_profile"
         awk "$sections is_profile" "$SLUICE_ROOT/Cargo.toml"
     } >"$folder/source/Cargo.toml"
-    [[ $profile != demo ]] || selection=(--workspace --examples)
+    # The release shipped without overflow checks.
+    [[ $profile != demo ]] || selection=(--workspace --examples --config profile.demo.overflow-checks=false)
     note "building release $release in $folder"
     (cd "$folder/source" && CARGO_BUILD_BUILD_DIR=$SLUICE_TARGET CARGO_TARGET_DIR=$folder/target cargo build --locked \
         --profile "$profile" "${selection[@]}" --bin sluiced --bin sluice --bin sluice-witness 2>&1 | progress >&2) || return
