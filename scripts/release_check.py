@@ -59,8 +59,8 @@ def all_steps(root: Path) -> list[Step]:
         *seeds("raft", "./scripts/sim", 1, 250),
         *seeds("failover", "./scripts/sim --failover", 0, 200),
         Step("bugs/raft", "./scripts/sim --bugs"),
-        Step("bugs/failover", "./scripts/sim --failover --bugs"),
-        Step("bugs/pipeline", "./scripts/sim --pipeline --bugs"),
+        # These patch the same copy of the tree, so two release checks must take turns.
+        *(Step(f"bugs/{kind}", f"flock --close scripts/sim ./scripts/sim --{kind} --bugs") for kind in ("failover", "pipeline")),
         *(Step(f"appliance/{part}", f"./scripts/soak appliance {part}") for part in APPLIANCE_PARTS),
         *(Step(f"fuzz/{target}", f"./scripts/fuzz 120 {target}") for target in fuzz_targets),
     ]
