@@ -49,6 +49,7 @@ pub(crate) fn findings() -> Result<Vec<String>, TreeError> {
         found.extend(machine_paths(file));
         found.extend(upward_imports(file));
         found.extend(debug_output(file));
+        found.extend(stale_patch(file, &files));
     }
     found.extend(undocumented_reasons(
         &tree::read("bridge-model/src/catalog/reason.rs")?,
@@ -133,6 +134,20 @@ fn machine_paths(file: &File) -> Vec<String> {
             .find(|path| line.contains(*path))
             .map(|path| format!("`{path}` is a path of one machine: make it relative or an option"))
     })
+}
+
+/// Finds a planted bug, a patch with one hunk, whose lines are no longer in the source.
+fn stale_patch(patch: &File, files: &[File]) -> Option<String> {
+    if extension(&patch.path) != "patch" {
+        return None;
+    }
+    let target = patch.text.lines().find_map(|line| line.strip_prefix("--- a/"));
+    let hunk = patch.text.lines().skip_while(|line| !line.starts_with("@@"));
+    let before: Vec<_> = hunk.filter_map(|line| line.strip_prefix([' ', '-'])).collect();
+    let applies = files
+        .iter()
+        .any(|file| Some(file.path.as_str()) == target && file.text.contains(&before.join("\n")));
+    (!applies).then(|| format!("{}: it no longer applies: plant its bug again", patch.path))
 }
 
 /// Extracts the drop reason names from source lines such as `Malformed = "malformed", Admission, Attack,`.

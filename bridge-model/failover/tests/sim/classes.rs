@@ -3,8 +3,6 @@
 //! `SLUICE_SIM_SEEDS` and `SLUICE_SIM_FROM` choose the seeds. `SLUICE_SIM_SEED` runs one, and prints its trace.
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::path::Path;
 
 use crate::checks::{Verdict, check_run};
 use crate::faults::{Class, Plan};
@@ -129,18 +127,4 @@ classes! {
     equally_silent_gateways_keep_their_vlans: EquallySilent,
     forged_and_replayed_claims_cost_no_frame: Forgery,
     forged_and_replayed_claims_prevent_no_recovery: ForgeryAndOther,
-}
-
-#[test]
-fn every_planted_bug_patch_applies_to_the_source() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    for entry in fs::read_dir(root.join("tests/planted")).unwrap() {
-        let path = entry.unwrap().path();
-        let patch = fs::read_to_string(&path).unwrap();
-        let file = patch.lines().find_map(|line| line.strip_prefix("--- a/")).unwrap();
-        let hunk = patch.lines().skip_while(|line| !line.starts_with("@@"));
-        let before: Vec<&str> = hunk.filter_map(|line| line.strip_prefix([' ', '-'])).collect();
-        let source = fs::read_to_string(root.join("../..").join(file)).unwrap();
-        assert!(source.contains(&before.join("\n")), "{} needs an update", path.display());
-    }
 }

@@ -20,6 +20,14 @@ fn unsafe_is_reported_only_outside_allowed_paths() {
 }
 
 #[test]
+fn planted_bug_is_stale_once_its_lines_or_its_file_are_gone() {
+    let patch = file("bug.patch", "--- a/a.rs\n+++ b/a.rs\n@@ -1,2 +1,2 @@\n one\n-two\n+three\n");
+    assert_eq!(stale_patch(&patch, &[file("a.rs", "zero\none\ntwo\n")]), None);
+    assert!(stale_patch(&patch, &[file("a.rs", "one\nthree\n")]).is_some());
+    assert!(stale_patch(&patch, &[file("b.rs", "one\ntwo\n")]).is_some());
+}
+
+#[test]
 fn source_files_are_limited_to_599_lines() {
     assert_eq!(too_long(&file("a.rs", &"x\n".repeat(600))).len(), 1);
     assert!(too_long(&file("a.rs", &"x\n".repeat(599))).is_empty());
