@@ -56,11 +56,14 @@ def _usable(report, trio):
 
 
 def _burst(trio, host, prefix, count):
-    """Stations of one guest, each of which sends one frame to nobody in particular."""
+    """Stations of one guest, each of which sends one frame. All but the first send to the first, so that
+    their frames stay on that port, and other hosts can know them only by MAC sync."""
     macs = [f"52:54:{prefix:02x}:00:{number >> 8:02x}:{number & 255:02x}"
             for number in range(count)]
-    for number, mac in enumerate(macs):
-        trio.guests[host].send(frame(dst=ALL, src=mac))
+    trio.guests[host].send(frame(dst=ALL, src=macs[0]))
+    wait_until(lambda: _where(trio.gateways[host], macs[0]), PATIENCE)
+    for number, mac in enumerate(macs[1:]):
+        trio.guests[host].send(frame(dst=macs[0], src=mac))
         if number % 20 == 19:
             time.sleep(0.02)  # a packet socket holds few frames; nothing is measured here
     return macs
