@@ -5,6 +5,7 @@ use std::os::unix::fs::FileExt as _;
 
 use nix::mount::{MsFlags, mount};
 use nix::sys::signal::Signal;
+use nix::sys::statvfs::statvfs;
 use proto::failure::Failure;
 use proto::v1::{self, ErrorReason};
 
@@ -122,7 +123,11 @@ fn full_state_disk_refuses_changes_keeps_forwarding_and_recovers() {
     let client = gateway.start();
     client.wait_forwarding(2);
     let before = client.status().revision;
-    let ballast = fill(&disk);
+    // Less than the reserve stays free. With none, a background flush could close the store before the change arrives.
+    let space = statvfs(&disk).unwrap();
+    let free = usize::try_from(space.blocks_available() * space.fragment_size()).unwrap();
+    let ballast = disk.join("ballast");
+    fs::write(&ballast, vec![0; free - (4 << 20)]).unwrap();
 
     let failure = apply(&client, "bridges: [{name: db, vni: 7}]").unwrap_err();
 

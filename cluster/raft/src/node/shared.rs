@@ -107,11 +107,12 @@ impl Shared {
         *self.stopping.borrow()
     }
 
-    /// The error that stopped openraft, if any.
+    /// The error that stopped the store or openraft, if any. Openraft learns of a failed background flush only at its
+    /// next write.
     pub(super) fn fatal_error(&self) -> Option<String> {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow();
-        metrics.running_state.as_ref().err().map(ToString::to_string)
+        self.store.failure().or_else(|| {
+            self.raft.metrics().borrow().running_state.as_ref().err().map(ToString::to_string)
+        })
     }
 
     /// Whether the current write has taken longer than the request timeout.
@@ -242,7 +243,6 @@ impl Shared {
             return Some(Failure::new(ErrorReason::StoreUnavailable, why));
         }
         let why = self.fatal_error()?;
-        let why = self.store.failure().unwrap_or(why);
         let is_alone = self.metrics().membership_config.membership().nodes().count() <= 1;
         let elsewhere = if is_alone { "" } else { ": try another member" };
         let message = format!("this member cannot use its store: {why}{elsewhere}");

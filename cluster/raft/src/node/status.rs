@@ -15,11 +15,8 @@ impl Shared {
             let known = replication.iter();
             known.map(|(&id, at)| (NodeId(id), at.map_or(0, |at| at.index))).collect()
         });
-        let stopped = match &metrics.running_state {
-            _ if self.is_stopping() => Some("it was stopped".to_owned()),
-            Err(error) => Some(self.store.failure().unwrap_or_else(|| error.to_string())),
-            Ok(()) => None,
-        };
+        let stopped =
+            if self.is_stopping() { Some("it was stopped".to_owned()) } else { self.fatal_error() };
         NodeStatus {
             node: self.node,
             term: metrics.current_term,

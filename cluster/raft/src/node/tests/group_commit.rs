@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bridge_model::replicated::MemberRole;
+use proto::v1::ErrorReason;
 use tokio::task::JoinSet;
 
 use super::net::{Lab, author, leads, new_bridge};
@@ -62,6 +63,22 @@ async fn failed_flush_leaves_commands_unacknowledged_and_unapplied() {
 
     assert!(!clients.join_all().await.contains(&true));
     assert_eq!((bridges(&lab, 1), bridges(&lab, learner)), (0, 0));
+    lab.stop().await;
+}
+
+#[tokio::test]
+async fn failed_background_flush_stops_the_node_before_it_takes_another_command() {
+    let lab = Lab::on(Execution::Thread, Timing::default()).await;
+    lab.wait_until_converged().await;
+    let node = &lab.nodes[&1];
+    lab.disks[&1].fail_syncs(true);
+
+    // No caller waits for this write. The flush of an earlier one may have failed already.
+    let _ = node.shared.store.save_committed(node.shared.metrics().last_applied);
+
+    lab.wait_until("the node has stopped", |_| node.status().stopped).await;
+    let refused = node.propose(new_bridge("web"), author(), None).await.unwrap_err();
+    assert_eq!(refused.reason, ErrorReason::StoreUnavailable, "{refused}");
     lab.stop().await;
 }
 
