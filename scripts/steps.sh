@@ -52,7 +52,7 @@ failures() {
         /^  FAILED / { print; details = 4; next }
         /^         / && details-- > 0 { print substr($0, 1, 400); next }
         { details = 0 }
-        /^ +(FAIL|TIMEOUT|SIG[A-Z]+) \[/' | tail -n 40)
+        /^ +(FAIL|TIMEOUT|SIG[A-Z]+) \[/' | uniq | tail -n 40)
     printf '%s:\n%s\n' "$1" "${lines:-$(tail -n 15 "$results/part")}"
 }
 
