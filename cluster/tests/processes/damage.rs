@@ -22,6 +22,16 @@ fn bridge(name: &str) -> String {
     format!("bridges: [{{name: {name}}}]\n")
 }
 
+/// Every place of [`MARKER`] in a store file, in order.
+fn marker_offsets(store: &Path) -> Vec<u64> {
+    let bytes = fs::read(store).unwrap();
+    let windows = (0..).zip(bytes.windows(MARKER.len()));
+    let found: Vec<u64> =
+        windows.filter_map(|(at, window)| (window == MARKER.as_bytes()).then_some(at)).collect();
+    assert!(!found.is_empty(), "the entry is not in the file");
+    found
+}
+
 /// The outcome for a member with a damaged store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Outcome {
@@ -74,21 +84,16 @@ async fn corrupt_or_truncated_store_is_refused_with_a_working_remedy() {
     trio.settled().await;
 
     let flipped = damage_and_recover(&mut trio, "a flipped bit in an entry", |store| {
-        let bytes = fs::read(store).unwrap();
-        let mut at = 0;
         let file = OpenOptions::new().write(true).open(store).unwrap();
-        let found = |window: &[u8]| window == MARKER.as_bytes();
-        while let Some(next) = bytes[at..].windows(MARKER.len()).position(found) {
-            at += next;
-            file.write_all_at(&[bytes[at] ^ 4], at as u64).unwrap();
-            at += 1;
+        for at in marker_offsets(store) {
+            file.write_all_at(&[MARKER.as_bytes()[0] ^ 4], at).unwrap();
         }
-        assert!(at > 0, "the entry is in the file");
     })
     .await;
-    let torn = damage_and_recover(&mut trio, "a file cut to its half", |store| {
+    // Not at a fixed share of the file, whose end may be unused.
+    let torn = damage_and_recover(&mut trio, "a file cut before an entry", |store| {
         let file = OpenOptions::new().write(true).open(store).unwrap();
-        file.set_len(file.metadata().unwrap().len() / 2).unwrap();
+        file.set_len(marker_offsets(store)[0]).unwrap();
     })
     .await;
 
