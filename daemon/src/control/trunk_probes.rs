@@ -71,7 +71,8 @@ impl TrunkProbes {
     pub(super) fn configure(&mut self, now: Duration, host: Host<'_>) {
         self.prober.handle(now, Event::Configured(host));
         if self.prober.trunks().next().is_none() {
-            self.shared.observed.lock().trunk_probes.clear();
+            let mut observed = self.shared.observed.lock();
+            (observed.trunk_probes, observed.continuity) = Default::default();
         }
     }
 
@@ -104,8 +105,9 @@ impl TrunkProbes {
             let object = ObjectRef::new(Kind::Trunk, trunk).to_string();
             Condition::new(trouble.reason(), object, trouble.to_string())
         });
-        let conditions = conditions.collect();
-        self.shared.observed.lock().trunk_probes = conditions;
+        let found = (conditions.collect(), self.prober.continuity());
+        let mut observed = self.shared.observed.lock();
+        (observed.trunk_probes, observed.continuity) = found;
         actions
     }
 

@@ -26,6 +26,7 @@ pub(crate) mod testing;
 pub mod timings;
 pub mod workers;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -37,6 +38,7 @@ use cluster::api::{MemberRefusal, VlanFault};
 use cluster::inbox::Inbox;
 use cluster::security::expiry::Expiry;
 use failover::announce::RecentMacs;
+use failover::probing::Continuity;
 use fwd::counters::{CounterSlots, ReleasedCounts, Snapshot};
 use fwd::{Learner, Released};
 use fwd_worker::CaptureControl;
@@ -145,6 +147,8 @@ pub struct Observed {
     pub reuse: Vec<Condition>,
     /// Conditions found by trunk probes.
     pub trunk_probes: Vec<Condition>,
+    /// What trunk probes show of each VLAN, by trunk of this host.
+    pub continuity: BTreeMap<Name, Continuity>,
     /// Conditions derived from the gateways' VLAN claims.
     pub claims: Vec<Condition>,
     /// Problems found when the node file and the file of added interfaces were last read.

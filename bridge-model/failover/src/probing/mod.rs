@@ -9,6 +9,7 @@
 //!
 //! Silence is counted in rounds, not in time, so a stalled host causes no false verdict at either end.
 
+mod continuity;
 mod format;
 mod path;
 mod problem;
@@ -26,6 +27,7 @@ use bridge_model::types::{Name, VlanId};
 use crate::Timing;
 use crate::gateway::{Cover, Gateway, Host};
 
+pub use continuity::Continuity;
 pub use format::{Evidence, Hearing, Probe, Report, Stamp};
 pub use problem::{Direction, Fault, Outcome, Problem};
 use trunk::Trunk;
@@ -163,6 +165,11 @@ impl Prober {
             }
         }
         covers
+    }
+
+    /// Returns what is known of the VLANs of each probing trunk.
+    pub fn continuity(&self) -> BTreeMap<Name, Continuity> {
+        self.trunks.iter().map(|(name, trunk)| (name.clone(), trunk.continuity())).collect()
     }
 
     /// Returns the problems to report to the operator, by trunk of this host.

@@ -10,7 +10,9 @@ use bridge_model::types::Name;
 use super::path::{Finding, Intake, Path};
 use super::site::{Peer, Plan};
 use super::vlans::{PER_ROUND, Sweep};
-use super::{Counters, Fault, Outcome, Probe, Problem, Readings, Report, Sighting, Stamp};
+use super::{
+    Continuity, Counters, Fault, Outcome, Probe, Problem, Readings, Report, Sighting, Stamp,
+};
 use crate::Timing;
 use crate::gateway::Cover;
 
@@ -213,6 +215,26 @@ impl Trunk {
             };
             (&peer.host, report)
         })
+    }
+
+    pub(super) fn continuity(&self) -> Continuity {
+        let mut found = Continuity::default();
+        for problem in self.problems() {
+            match problem {
+                Problem::Silent { .. } => found.silent.add(&self.plan.vids),
+                Problem::Unclear { .. } | Problem::Split { .. } => {
+                    found.doubtful.add(&self.plan.vids)
+                }
+                Problem::VlansLacking { vids } => found.missing.add(&vids),
+                Problem::VlansLost { vids, .. } => found.doubtful.add(&vids),
+            }
+        }
+        found.doubtful = found.doubtful.difference(&found.missing);
+        for path in self.paths.iter().filter(|path| path.finding() == Finding::Passing) {
+            found.passing.add(&path.vlans.shared.difference(&path.vlans.missing));
+        }
+        found.passing = found.passing.difference(&found.failing()).difference(&found.doubtful);
+        found
     }
 
     pub(super) fn problems(&self) -> Vec<Problem> {

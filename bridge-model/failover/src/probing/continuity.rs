@@ -1,0 +1,26 @@
+//! What a host has observed of the VLANs on one of its trunks.
+
+use bridge_model::topology::VlanSet;
+
+/// Whether frames are seen to pass on a trunk, for each linked VLAN. The sets are disjoint, and nothing is known of a
+/// VLAN that is in none.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Continuity {
+    /// Frames pass in both directions.
+    pub passing: VlanSet,
+    /// The switch port does not carry these VLANs, although it carries others.
+    pub missing: VlanSet,
+    /// The switch port passes nothing, in one direction or both.
+    pub silent: VlanSet,
+    /// Spanning tree keeps the switch port from forwarding. This is no fault while another trunk of the host passes.
+    pub blocked: VlanSet,
+    /// Frames are lost between this trunk and another, and nothing shows which is at fault.
+    pub doubtful: VlanSet,
+}
+
+impl Continuity {
+    /// The VLANs in which this trunk is known to pass no frames.
+    pub fn failing(&self) -> VlanSet {
+        self.missing.union(&self.silent).union(&self.blocked)
+    }
+}
