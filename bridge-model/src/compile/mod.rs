@@ -29,6 +29,7 @@ mod passes;
 mod resolve;
 
 pub use compilation::{Compilation, compile};
+pub use failover::{Basis, ForwarderRow, LeaseId, forwarder_table};
 pub use input::{
     Blocked, HostView, InterfaceView, Learned, Leases, LeftOut, Link, NextHop, Verdict, Verdicts,
     covering,

@@ -94,6 +94,24 @@ impl<'a> Elected<'a> {
         winner.map(|one| one.host)
     }
 
+    /// Returns the `vids` of a gateway bridge that each host wins.
+    pub(crate) fn shares(&self, gateway: &Name, vids: &VlanSet) -> BTreeMap<&'a Name, VlanSet> {
+        let Some(all @ [first, ..]) = self.candidates.get(gateway).map(Vec::as_slice) else {
+            return BTreeMap::new();
+        };
+        // An election costs a hash for each VID, which a lone gateway need not pay at every change.
+        if all.iter().all(|one| one.host == first.host) {
+            return [(first.host, union(all.iter().map(|one| &one.carried)).intersection(vids))]
+                .into();
+        }
+        let mut shares: BTreeMap<_, VlanSet> = BTreeMap::new();
+        for (host, vid) in vids.iter().filter_map(|vid| Some((self.forwarder(gateway, vid)?, vid)))
+        {
+            shares.entry(host).or_default().insert(vid);
+        }
+        shares
+    }
+
     /// The hosts that may be elected.
     pub(crate) fn hosts(&self) -> impl Iterator<Item = &'a Name> {
         self.candidates.values().flatten().map(|one| one.host)

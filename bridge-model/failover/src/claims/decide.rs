@@ -10,7 +10,7 @@ use bridge_model::types::Name;
 
 use super::peers::{Peer, Rank};
 use super::segment::Segment;
-use super::{Basis, Context};
+use super::{Context, Standing};
 
 /// A sibling's ability to take part in a hand-over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,7 +67,7 @@ impl Segment {
     }
 
     fn rank(&self, context: &Context<'_>) -> Rank {
-        (self.verdict.has_listened, context.basis, Reverse(context.run))
+        (self.verdict.has_listened, context.standing, Reverse(context.run))
     }
 
     pub(super) fn presence(&self, context: &Context<'_>, host: &Name) -> Presence {
@@ -88,7 +88,7 @@ impl Segment {
                     && runs.clone().all(|run| self.is_silent(now, run));
                 let is_declared = context.is_alone
                     || self.layout.fails_over_on_silence
-                        && context.basis == Basis::Static
+                        && context.standing == Standing::Static
                         && !runs.clone().any(|run| run.may_be_live(now));
                 if is_silent && is_declared { Presence::Absent } else { Presence::Unknown }
             }
@@ -109,13 +109,13 @@ impl Segment {
             let sibling = self.layout.siblings.get(host).filter(|_| peer.is_same_site);
             if peer.is_verified() {
                 let is_void = sibling.is_some_and(|sibling| {
-                    sibling.is_passed_over && peer.claim.basis != Basis::Static
+                    sibling.is_passed_over && peer.claim.standing != Standing::Static
                         || self.presence(context, host) == Presence::Absent
                 });
                 peer.is_live(context.now) || !is_void
             } else {
                 let is_only_evidence = sibling.is_some() && self.runs_of(host).next().is_none();
-                is_only_evidence && context.basis == Basis::Static && !context.is_alone
+                is_only_evidence && context.standing == Standing::Static && !context.is_alone
             }
         })
     }
@@ -123,9 +123,9 @@ impl Segment {
     /// Whether this host uses the static election while a sibling uses leases, so that this host's state is out of
     /// date.
     pub(super) fn is_behind(&self, context: &Context<'_>) -> bool {
-        context.basis == Basis::Static
+        context.standing == Standing::Static
             && self.rivals(context).any(|peer| {
-                peer.claim.basis != Basis::Static
+                peer.claim.standing != Standing::Static
                     && peer.is_same_site
                     && self.layout.siblings.contains_key(&peer.claim.host)
                     && (peer.is_live(context.now) || !peer.is_member())
@@ -171,7 +171,7 @@ impl Segment {
     fn given_up(&self, context: &Context<'_>) -> VlanSet {
         let mut vids =
             if context.is_leaving { self.layout.shared.clone() } else { VlanSet::default() };
-        let is_revertive = context.basis != Basis::Static || context.has_legacy_members;
+        let is_revertive = context.standing != Standing::Static || context.has_legacy_members;
         let suspended = self.adopted.difference(&self.verdict.adopted_by(&context.site.host));
         for peer in
             self.peers.values().filter(|peer| peer.is_verified() && peer.is_live(context.now))
@@ -181,8 +181,8 @@ impl Segment {
             if peer.claim.flags.is_listening || !peer.has_seen(self.forwarded.grown) {
                 continue;
             }
-            let is_superior = peer.claim.basis == Basis::Leased
-                && context.basis != Basis::Leased
+            let is_superior = peer.claim.standing == Standing::Leased
+                && context.standing != Standing::Leased
                 && peer.is_same_site
                 && (peer.is_member() || self.layout.siblings.contains_key(&peer.claim.host));
             if is_superior || peer.is_member() && self.has_resigned {
@@ -208,7 +208,7 @@ impl Segment {
 
     /// The VIDs that would need a lease although every sibling that carries them is absent.
     fn leased_alone(&self, context: &Context<'_>) -> VlanSet {
-        if context.basis == Basis::Static {
+        if context.standing == Standing::Static {
             return VlanSet::default();
         }
         let vids = if context.is_alone { &self.layout.own.carried } else { &self.layout.shared };
@@ -227,7 +227,7 @@ impl Segment {
         let cannot_confirm = |presence| matches!(presence, Presence::Unknown | Presence::Legacy);
         taken.add(&self.carried_by(context, cannot_confirm));
         let mut vacant = self.layout.shared.difference(&taken);
-        if context.basis == Basis::Static && !self.is_behind(context) {
+        if context.standing == Standing::Static && !self.is_behind(context) {
             let siblings = self.layout.siblings.iter();
             let out = siblings.filter(|(host, _)| self.presence(context, host) != Presence::Ready);
             let elected = out.fold(VlanSet::default(), |all, (_, share)| all.union(&share.elected));

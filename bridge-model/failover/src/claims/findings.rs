@@ -9,7 +9,7 @@ use bridge_model::types::Name;
 
 use super::peers::Peer;
 use super::segment::Segment;
-use super::{Basis, Context};
+use super::{Context, Standing};
 
 /// Another gateway that claims this host's VLANs without coordinating with it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -90,7 +90,8 @@ impl Segment {
     fn conflict(&self, context: &Context<'_>, peer: &Peer) -> Option<Conflict> {
         let claim = &peer.claim;
         let own = self.entitled.union(&self.adopted);
-        let is_one_static = (context.basis == Basis::Static) != (claim.basis == Basis::Static);
+        let is_one_static =
+            (context.standing == Standing::Static) != (claim.standing == Standing::Static);
         let (cause, contested) = if !peer.is_verified() {
             (Cause::Unverified, peer.forwarded().intersection(&own))
         } else if !peer.is_same_site {

@@ -3,7 +3,7 @@
 //! | bytes | field |
 //! |---|---|
 //! | 4, 1 | `SLCL`, version 1 |
-//! | 1, 1 | [`Flags`], [`Basis`] |
+//! | 1, 1 | [`Flags`], [`Standing`] |
 //! | 8, 8, 2 | run; time stamp in nanoseconds; hold time in milliseconds |
 //! | 4 | digest of the gateway bridge's name |
 //! | 2, 4, 4 x 4 | [`Overlay`]: VID, VNI, digests of VTEPs |
@@ -43,7 +43,7 @@ impl Run {
 
 /// The source of a host's entitlement to VIDs, in ascending rank.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Basis {
+pub enum Standing {
     /// The static election.
     #[default]
     Static,
@@ -101,7 +101,7 @@ pub struct Claim {
     /// A digest of the gateway bridge's name.
     pub segment: u32,
     /// The source of the sender's entitlement.
-    pub basis: Basis,
+    pub standing: Standing,
     /// The sender's state on the segment.
     pub flags: Flags,
     /// The overlay that one of the sender's VLANs is linked to.
@@ -145,7 +145,7 @@ impl Claim {
         };
         let (name, states) = (self.host.as_str().as_bytes(), self.states());
         let mut bytes = MAGIC.to_vec();
-        bytes.extend([self.flags.to_byte(), self.basis as u8]);
+        bytes.extend([self.flags.to_byte(), self.standing as u8]);
         bytes.extend(self.run.0.to_be_bytes());
         bytes.extend(nanos(self.stamp).to_be_bytes());
         bytes.extend(u16::try_from(self.hold_time.as_millis()).unwrap_or(u16::MAX).to_be_bytes());
@@ -187,9 +187,9 @@ impl Claim {
     }
 
     fn read(reader: &mut Reader<'_>) -> Option<Self> {
-        let [flags, basis] = reader.array()?;
-        let basis =
-            *[Basis::Static, Basis::AwaitingLease, Basis::Leased].get(usize::from(basis))?;
+        let [flags, standing] = reader.array()?;
+        let standing = *[Standing::Static, Standing::AwaitingLease, Standing::Leased]
+            .get(usize::from(standing))?;
         let (run, stamp) = reader.stamp()?;
         let hold_time = Duration::from_millis(reader.u16()?.into());
         let segment = reader.u32()?;
@@ -218,7 +218,7 @@ impl Claim {
             stamp,
             hold_time,
             segment,
-            basis,
+            standing,
             flags: Flags::from_byte(flags),
             overlay,
             echoes,

@@ -22,7 +22,7 @@ use bridge_model::types::{Name, VlanId};
 
 use self::decide::Presence;
 pub use self::findings::{Cause, Conflict};
-pub use self::format::{Basis, Claim, Flags, Overlay, Received, Run};
+pub use self::format::{Claim, Flags, Overlay, Received, Run, Standing};
 use self::segment::Segment;
 use self::site::{Layout, Site};
 use crate::gateway::Host;
@@ -96,7 +96,7 @@ pub(crate) struct Facts {
 struct Context<'a> {
     now: Duration,
     run: Run,
-    basis: Basis,
+    standing: Standing,
     timing: Timing,
     site: &'a Site,
     facts: &'a Facts,
@@ -118,7 +118,7 @@ impl Context<'_> {
 pub struct Claims {
     run: Run,
     site: Site,
-    basis: Basis,
+    standing: Standing,
     segments: BTreeMap<Name, Segment>,
     /// The time of the last poll. Time stamps must strictly increase.
     stamp: Duration,
@@ -136,7 +136,7 @@ impl Claims {
         let mut claims = Self {
             run,
             site: Site::new(host),
-            basis: Basis::Static,
+            standing: Standing::Static,
             segments: BTreeMap::new(),
             stamp: now,
             leaving_since: None,
@@ -149,11 +149,9 @@ impl Claims {
         claims
     }
 
-    /// Records that the tables of `host` are about to be published. Returns the VIDs that this host gains by static
-    /// election in those tables.
-    pub(crate) fn publish(&mut self, now: Duration, host: Host<'_>) -> Vids {
-        let mut gained = Vids::new();
-        let Some(verdicts) = &host.view.verdicts else { return gained };
+    /// Records that the tables of `host` are about to be published.
+    pub(crate) fn publish(&mut self, now: Duration, host: Host<'_>) {
+        let Some(verdicts) = &host.view.verdicts else { return };
         let layouts = Layout::of_all(host);
         self.site = Site::new(host);
         self.segments.retain(|name, _| layouts.contains_key(name));
@@ -162,11 +160,8 @@ impl Claims {
             let verdict = verdicts.get(&name).cloned().unwrap_or_default();
             let segment =
                 self.segments.entry(name.clone()).or_insert_with(|| Segment::new(now, name));
-            let elected = segment.newly_elected(&layout, &verdict);
-            gained.extend((!elected.is_empty()).then(|| (segment.name.clone(), elected)));
             segment.publish(now, layout, verdict);
         }
-        gained
     }
 
     /// Records that every worker runs the tables that were published last.
@@ -206,15 +201,15 @@ impl Claims {
         received: &[(Source, Received)],
     ) -> Vec<Outgoing> {
         self.stamp = now.max(self.stamp + Duration::from_nanos(1));
-        self.basis = match (&facts.leased, facts.has_lease) {
-            (None, _) => Basis::Static,
-            (Some(_), true) => Basis::Leased,
-            (Some(_), false) => self.basis.max(Basis::AwaitingLease),
+        self.standing = match (&facts.leased, facts.has_lease) {
+            (None, _) => Standing::Static,
+            (Some(_), true) => Standing::Leased,
+            (Some(_), false) => self.standing.max(Standing::AwaitingLease),
         };
         let context = Context {
             now: self.stamp,
             run: self.run,
-            basis: self.basis,
+            standing: self.standing,
             timing: self.timing(),
             site: &self.site,
             facts,
@@ -242,7 +237,7 @@ impl Claims {
                 matches!(segment.presence(&context, host), Presence::Ready | Presence::Resigned)
             })
         };
-        if self.is_alone && (self.basis == Basis::Static || facts.has_lease) {
+        if self.is_alone && (self.standing == Standing::Static || facts.has_lease) {
             // A host that waits for its first site has no segment yet.
             let has_no_sibling = !self.segments.is_empty() && !self.has_siblings();
             self.is_alone = !(has_no_sibling || self.segments.values().any(is_back));
@@ -276,18 +271,10 @@ impl Claims {
         closed.filter(|(_, vids)| !vids.is_empty()).collect()
     }
 
-    /// Returns the verdicts for the next tables, and the VIDs that they open in addition to `running`.
-    pub(crate) fn issue_verdicts(&mut self, running: &Verdicts) -> (Verdicts, Vids) {
-        let (mut verdicts, mut gained) = (Verdicts::new(), Vids::new());
-        for (name, segment) in &mut self.segments {
-            let (old, new) =
-                (running.get(name).cloned().unwrap_or_default(), segment.issue_verdict());
-            let [before, after] = [&old, &new].map(|one| segment.open_under(one, &self.site.host));
-            let opened = after.difference(&before);
-            gained.extend((!opened.is_empty()).then(|| (name.clone(), opened)));
-            verdicts.extend((new != Verdict::default()).then(|| (name.clone(), new)));
-        }
-        (verdicts, gained)
+    /// Returns the verdicts for the next tables.
+    pub(crate) fn issue_verdicts(&mut self) -> Verdicts {
+        let issued = self.segments.values_mut().map(|one| (one.name.clone(), one.issue_verdict()));
+        issued.filter(|(_, verdict)| *verdict != Verdict::default()).collect()
     }
 
     /// Returns the forwarding deadline for the VIDs of a segment that a sibling would open if this host went silent.

@@ -7,7 +7,7 @@ use bridge_model::topology::VlanSet;
 use bridge_model::types::Name;
 
 use super::segment::Segment;
-use super::{Basis, Claim, Conflict, Context, Received, Run, Source};
+use super::{Claim, Conflict, Context, Received, Run, Source, Standing};
 
 /// Maximum number of peers per segment and trust level, because an end host can forge any number of them.
 const MAX_PEERS: usize = 32;
@@ -24,7 +24,7 @@ pub(super) enum Trust {
 }
 
 /// A gateway's priority in a conflict: the gateway with the higher rank keeps a contested VID (rule CL7).
-pub(super) type Rank = (bool, Basis, Reverse<Run>);
+pub(super) type Rank = (bool, Standing, Reverse<Run>);
 
 /// The state of another gateway that sends claims. Each run of its process is a separate peer.
 #[derive(Debug)]
@@ -77,7 +77,7 @@ impl Peer {
     /// Whether the peer and this host both hold leases from the same cluster, so that they cannot forward the same VID
     /// at once.
     pub(super) fn shares_leases(&self, context: &Context<'_>) -> bool {
-        self.is_member() && [context.basis, self.claim.basis] == [Basis::Leased; 2]
+        self.is_member() && [context.standing, self.claim.standing] == [Standing::Leased; 2]
     }
 
     pub(super) fn is_live(&self, now: Duration) -> bool {
@@ -105,7 +105,7 @@ impl Peer {
     }
 
     pub(super) const fn rank(&self) -> Rank {
-        (!self.claim.flags.is_listening, self.claim.basis, Reverse(self.claim.run))
+        (!self.claim.flags.is_listening, self.claim.standing, Reverse(self.claim.run))
     }
 
     pub(super) fn forwarded(&self) -> VlanSet {

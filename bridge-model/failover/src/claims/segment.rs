@@ -11,7 +11,7 @@ use bridge_model::types::Name;
 use super::peers::Peer;
 use super::site::{Layout, name_digest};
 use super::transmit::Transmitter;
-use super::{Basis, Context, Outgoing, Run};
+use super::{Context, Outgoing, Run, Standing};
 
 /// A new trunk has this many hold times to come up before its host resigns. Otherwise the gateway that boots
 /// first would get all VLANs.
@@ -124,15 +124,6 @@ impl Segment {
         (self.layout, self.published, self.is_dirty) = (layout, verdict, true);
     }
 
-    /// Returns the VIDs that the static election moves here with the next tables, because leases end or trunks are
-    /// removed.
-    pub(super) fn newly_elected(&self, layout: &Layout, verdict: &Verdict) -> VlanSet {
-        let open = layout.own.elected.difference(&verdict.closed(&layout.shared));
-        open.intersection(&self.layout.shared)
-            .difference(&self.layout.own.elected)
-            .difference(&self.forwarded.vids)
-    }
-
     /// Returns the verdict to compile into the next tables, and records that workers may run it.
     pub(super) fn issue_verdict(&mut self) -> Verdict {
         if self.in_tables.last() != Some(&self.verdict) {
@@ -218,7 +209,9 @@ impl Segment {
             (self.listening_since, self.is_informed) = (now, false);
             self.is_suspended |= has_stalled;
             let may_be_replaced = !is_connected || self.layout.fails_over_on_silence;
-            if may_be_replaced && context.basis == Basis::Static && !self.layout.siblings.is_empty()
+            if may_be_replaced
+                && context.standing == Standing::Static
+                && !self.layout.siblings.is_empty()
             {
                 self.verdict.has_listened = false;
             }

@@ -54,8 +54,7 @@ impl Node {
     }
 
     fn run_tables(&mut self, now: Duration) {
-        let (verdicts, _) = self.claims.issue_verdicts(self.view.verdicts.as_ref().unwrap());
-        self.view.verdicts = Some(verdicts);
+        self.view.verdicts = Some(self.claims.issue_verdicts());
         self.claims.publish(now, Host { topology: &self.topology, view: &self.view });
         self.claims.retire_tables();
     }
@@ -397,8 +396,10 @@ fn forged_and_replayed_claims_neither_stop_a_forwarder_nor_delay_a_takeover() {
         let seen = Claim::open(payload, None).unwrap().claim;
         for run in [Run(0), seen.run, Run(100 + round)] {
             let (entitled, requested) = (VlanSet::all(), VlanSet::default());
-            let (basis, stamp, echoes) = (Basis::Leased, net.now * 2, vec![(Run(1), net.now)]);
-            let forged = Claim { run, stamp, basis, echoes, requested, entitled, ..seen.clone() };
+            let (standing, stamp, echoes) =
+                (Standing::Leased, net.now * 2, vec![(Run(1), net.now)]);
+            let forged =
+                Claim { run, stamp, standing, echoes, requested, entitled, ..seen.clone() };
             net.flood(*vid, &forged.seal(None));
         }
         net.flood(*vid, payload);

@@ -85,7 +85,8 @@ impl Claim {
     /// Whether two claims of one run are equal, ignoring the fields that change with every claim.
     pub(super) fn has_same_state(&self, other: &Self) -> bool {
         let flags = |claim: &Self| Flags { is_for_sibling: false, ..claim.flags };
-        (self.basis, flags(self), self.hold_time) == (other.basis, flags(other), other.hold_time)
+        (self.standing, flags(self), self.hold_time)
+            == (other.standing, flags(other), other.hold_time)
             && (&self.requested, &self.entitled) == (&other.requested, &other.entitled)
             && self.adopted == other.adopted
     }
@@ -133,7 +134,7 @@ impl Segment {
             stamp: context.now,
             hold_time: context.hold_time(),
             segment: self.digest,
-            basis: context.basis,
+            standing: context.standing,
             flags: Flags {
                 is_listening: !self.verdict.has_listened,
                 // Once this host has announced its departure, keep `is_settled` set: it opens no more VIDs, and

@@ -1,10 +1,11 @@
 //! Schedules MAC announcements (redundancy rule 6). [`crate::announce`] selects their targets.
+//!
+//! While this host does not forward a VID, switches and VTEPs may learn its MACs elsewhere. So the VID is announced when
+//! it opens, whether the tables, a link or an expired deadline had closed it.
 
 use std::time::Duration;
 
-use bridge_model::compile::Leases;
-
-use super::{Action, Gateway};
+use super::{Action, Gateway, Host};
 use crate::{Timing, Vids, vids};
 
 /// One round of announcements.
@@ -27,8 +28,6 @@ pub(super) struct Watch {
     due: Duration,
     /// The end of the watch for a change that was reported after the last move, and so may lead to another.
     reported_until: Duration,
-    /// Some VIDs have moved without a change of leases, which can also happen on a host without leases.
-    is_rerouted: bool,
 }
 
 impl Watch {
@@ -37,7 +36,45 @@ impl Watch {
     }
 }
 
+/// Returns the linked VIDs that another gateway could forward. A lone gateway has none: its switch floods what it has
+/// forgotten.
+pub(super) fn contested(Host { topology, view }: Host<'_>) -> Vids {
+    let mut contested = Vids::new();
+    for trunk in topology.trunks.values() {
+        let (segment, links) = (&trunk.gateway_bridge, topology.links_of_trunk(trunk));
+        if view.leases.is_some() || links.iter().any(|link| link.host != view.host) {
+            let linked = topology.carried_vids(trunk).intersection(&topology.linked_vids(segment));
+            contested.entry(segment.clone()).or_default().add(&linked);
+        }
+    }
+    for (segment, verdict) in view.verdicts.iter().flatten() {
+        contested.entry(segment.clone()).or_default().add(&verdict.withheld);
+    }
+    contested
+}
+
 impl Gateway {
+    /// Records that frames of these VIDs have not passed between this host and the switch for a while.
+    pub(super) fn note_closed(&mut self, closed: &Vids) {
+        vids::add(&mut self.unannounced, closed);
+    }
+
+    /// Records the VIDs that the newest tables leave to other gateways.
+    pub(super) fn note_published(&mut self, host: Host<'_>) {
+        self.unannounced.retain(|segment, _| host.topology.gateway_bridges.contains_key(segment));
+        self.note_closed(&vids::without(&contested(host), &self.open_vids(|_| true)));
+    }
+
+    /// Takes the unannounced VIDs that the newest tables forward now.
+    fn take_opened(&mut self, now: Duration) -> Vids {
+        let mut opened = self.open_vids(|deadline| deadline > now);
+        vids::keep(&mut opened, &self.unannounced);
+        if !opened.is_empty() {
+            self.unannounced = vids::without(&self.unannounced, &opened);
+        }
+        opened
+    }
+
     /// Starts the workers' watch for duplicate frames as soon as a change is reported, because the first copy of a
     /// duplicated frame may arrive before any VID opens.
     pub(super) fn begin_watch(&mut self, now: Duration) -> &mut Watch {
@@ -64,7 +101,8 @@ impl Gateway {
 
     /// Sends the first announcement round for VIDs that workers already forward. The control thread sends the later
     /// rounds.
-    pub(super) fn announce_at_once(&mut self, now: Duration, gained: Vids) {
+    pub(super) fn announce_at_once(&mut self, now: Duration) {
+        let gained = self.take_opened(now);
         if gained.is_empty() {
             return;
         }
@@ -81,40 +119,20 @@ impl Gateway {
         self.actions.push(Action::Announce(Round { gained, ..Round::default() }));
     }
 
-    pub(super) fn announce_rerouted(&mut self, now: Duration, vids: &Vids) {
-        self.announce_moved(now, vids, &Vids::new());
-        if let Some(watch) = &mut self.watch {
-            watch.is_rerouted = true;
-        }
-    }
-
-    pub(super) fn announce(&mut self, now: Duration, running: Option<&Leases>) {
+    pub(super) fn announce(&mut self, now: Duration) {
         // A worker that runs older tables would drop the announcements.
-        let is_due = |watch: &mut Watch| self.is_quiescent && now >= watch.due;
-        let Some(mut watch) = self.watch.take_if(is_due) else { return };
-        let widened = self.standby.widened(running);
-        let running = widened.as_ref().or(running);
-        let is_closed =
-            running.is_some_and(|running| self.is_closed(now, running, &watch.next.gained));
-        if is_closed && now < watch.due + self.timing().lease_timeout {
-            // A worker that has the tables but no lease yet would also drop the announcements.
-            self.watch = Some(watch);
+        if !self.is_quiescent || self.standby.is_opening {
             return;
         }
+        let opened = self.take_opened(now);
+        self.announce_moved(now, &opened, &Vids::new());
+        let Some(mut watch) = self.watch.take_if(|watch| now >= watch.due) else { return };
         let waits = self.timing().announcement_waits();
         let Some(wait) = waits.get(watch.next.number).filter(|_| watch.has_moved()) else {
             return self.end_watch(now, watch.reported_until);
         };
         // Do not announce VIDs that another host forwards by now: that would attract their traffic again.
-        match running {
-            Some(running) => {
-                let mut open = self.claims.adopted();
-                vids::add(&mut open, &running.open);
-                vids::keep(&mut watch.next.gained, &open);
-            }
-            None if watch.is_rerouted => {}
-            None => watch.next.gained.clear(),
-        }
+        vids::keep(&mut watch.next.gained, &self.open_vids(|deadline| deadline > now));
         self.actions.push(Action::Announce(watch.next.clone()));
         // Skip no MACs until the switchover is complete: while other hosts still send to the old forwarder, the frames
         // that it relays make the switch relearn their MACs on its trunk.
@@ -131,22 +149,6 @@ impl Gateway {
             self.actions.push(Action::BeginWatch);
             self.watch = Some(Watch { due: reported_until, reported_until, ..Watch::default() });
         }
-    }
-
-    /// Whether `running` includes some of the `gained` VIDs, but the deadlines of all of them have expired.
-    fn is_closed(&self, now: Duration, running: &Leases, gained: &Vids) -> bool {
-        let Leases { assignments, hosts, .. } = running;
-        let mut gained = vids::without(gained, &self.claims.adopted());
-        vids::keep(&mut gained, &running.open);
-        if gained.is_empty() {
-            return false;
-        }
-        let mut open = vids::of_groups(assignments, |id, group| {
-            let requirement = self.requirement(assignments, hosts, group);
-            self.open_until(assignments.generation(), id, requirement) > now
-        });
-        vids::keep(&mut open, &gained);
-        open.is_empty()
     }
 
     pub(super) fn allow_for_sending(&mut self, frames: usize) {

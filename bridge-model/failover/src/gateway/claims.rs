@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use bridge_model::compile::Basis;
 use bridge_model::types::Name;
 
 use super::{Action, Gateway, Reach};
@@ -23,8 +24,8 @@ impl Gateway {
     pub(super) fn poll_claims(&mut self, now: Duration, received: &[(Source, Received)]) {
         if !received.is_empty() || self.claims.due().is_some_and(|due| due <= now) {
             let outgoing = self.claims.poll(now, &self.facts(now), received);
-            if self.needs_claim_deadline() {
-                self.set_deadlines();
+            if self.bases().any(|basis| basis == Basis::Claim) {
+                self.set_deadlines(now);
             }
             self.actions.extend(outgoing.into_iter().map(|one| Action::SendClaim(Box::new(one))));
         }

@@ -1,17 +1,17 @@
-//! Computes the workers' forwarding deadlines (rule L2), and decides which VIDs need no lease.
+//! Turns the rows of the [forwarder table](forwarder_table) into the workers' deadlines (rule L2).
 //!
-//! All VIDs of a trunk share one deadline: the earliest among the VLAN groups that any running tables need.
+//! All VIDs of a trunk share one deadline: the earliest among its rows in any tables that a worker may run.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bridge_model::assignment::{Assignments, Generation, VlanGroup, VlanGroupId};
-use bridge_model::compile::Leases;
-use bridge_model::replicated::NodeId;
+use bridge_model::compile::{Basis, Leases, forwarder_table};
 use bridge_model::topology::{RedundancyMode, VlanSet};
 use bridge_model::types::{InterfaceId, Name};
 
+use super::eligibility::is_usable;
 use super::{Action, Gateway, Host};
+use crate::{Vids, vids};
 
 /// The deadline of VIDs that need no lease.
 pub const NEVER: Duration = Duration::MAX;
@@ -25,159 +25,126 @@ pub enum DeadlineSlot {
     Bum(Name),
 }
 
-/// The VLAN groups whose leases determine one forwarding deadline in one set of tables.
+/// This host's rows of the forwarder table, as far as they concern one of its trunks.
 #[derive(Debug)]
-pub(super) struct Need {
-    slot: DeadlineSlot,
-    generation: Generation,
-    pub(super) groups: BTreeMap<VlanGroupId, Requirement>,
-    /// All VLAN groups with a linked VID of the slot's trunk.
-    carried: BTreeSet<VlanGroupId>,
-    /// The segment whose claims must be renewed, if a sibling would take over when this host goes silent.
-    claim: Option<Name>,
+pub(super) struct TrunkRows {
+    pub(super) segment: Name,
+    interfaces: Vec<InterfaceId>,
+    slots: Vec<DeadlineSlot>,
+    /// The trunk's linked VIDs. The leases of other VIDs must not stop it: they carry no data of a bridge.
+    linked: VlanSet,
+    is_usable: bool,
+    bases: Vec<Basis>,
+    /// The VIDs that the trunk may forward until its deadline.
+    open: VlanSet,
 }
 
-impl Need {
-    /// Adds the VLAN groups that standby entries have taken over.
-    pub(super) fn add_taken(&mut self, taken: &BTreeSet<VlanGroupId>) {
-        self.groups.extend(self.carried.intersection(taken).map(|id| (*id, Requirement::Lease)));
+impl TrunkRows {
+    /// Reads the forwarder table for each trunk of `host`.
+    pub(super) fn of_all(host @ Host { topology, view }: Host<'_>) -> Vec<Self> {
+        let (mut all, mut table) = (Vec::new(), None);
+        for trunk in topology.trunks.values() {
+            let here = topology.links_of_trunk(trunk).iter().filter(|link| link.host == view.host);
+            let interfaces: Vec<_> =
+                here.filter_map(|link| view.interface_id(&link.interface)).collect();
+            if interfaces.is_empty() {
+                continue;
+            }
+            let segment = &trunk.gateway_bridge;
+            let gateway = topology.gateway_bridges.get(segment);
+            let is_mlag = gateway.is_some_and(|gateway| gateway.mode == RedundancyMode::Mlag);
+            let mut rows = Self {
+                segment: segment.clone(),
+                slots: match topology.lag_of_trunk(trunk).filter(|_| is_mlag) {
+                    Some(lag) => vec![DeadlineSlot::Bum(lag.name.clone())],
+                    None => interfaces.iter().copied().map(DeadlineSlot::Trunk).collect(),
+                },
+                interfaces,
+                linked: topology.carried_vids(trunk).intersection(&topology.linked_vids(segment)),
+                is_usable: is_usable(host, trunk),
+                bases: Vec::new(),
+                open: VlanSet::default(),
+            };
+            let table = table.get_or_insert_with(|| forwarder_table(topology, view));
+            for row in
+                table.get(segment).into_iter().flatten().filter(|row| *row.forwarder == view.host)
+            {
+                rows.add(&row.vids, row.basis);
+            }
+            all.push(rows);
+        }
+        all
     }
-}
 
-/// The condition under which a host may forward a VLAN group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Requirement {
-    Lease,
-    /// A lease is required, but only once the host has held one. The first assignment with arbiters has no backups, and
-    /// the second waits for every host, so the previous forwarder may continue until then.
-    LeaseOnceHeld,
-    /// The VLAN group must have had a running deadline once. The site has no other trunk for these VIDs, but had one
-    /// before.
-    OpenedOnce,
-    /// No condition: no other host has or had a trunk for these VIDs.
-    Nothing,
+    pub(super) fn add(&mut self, vids: &VlanSet, basis: Basis) {
+        let vids = vids.intersection(&self.linked);
+        if !vids.is_empty() && !self.bases.contains(&basis) {
+            self.bases.push(basis);
+        }
+        if self.is_usable {
+            self.open.add(&vids);
+        }
+    }
 }
 
 impl Gateway {
-    pub(super) fn requirement(
-        &self,
-        assignments: &Assignments,
-        hosts: &BTreeMap<NodeId, Name>,
-        group: &VlanGroup,
-    ) -> Requirement {
-        let line = group.pair;
-        if hosts.get(&line.designated) != Some(&self.host) || !assignments.current().has_arbiters()
-        {
-            // Without arbiters a lease never ends, once it is certain that no other host has one.
-            Requirement::Lease
-        } else if line.is_alone() {
-            let was_alone =
-                group.previous.is_none_or(|was| was.holders().all(|one| one == line.designated));
-            let never_shared = was_alone || self.is_irreplaceable;
-            if never_shared { Requirement::Nothing } else { Requirement::OpenedOnce }
-        } else if assignments.needs_lease(line) {
-            Requirement::Lease
-        } else {
-            Requirement::LeaseOnceHeld
+    /// Until when this host may forward a VLAN of `segment` on this basis.
+    pub(super) fn deadline(&self, segment: &Name, basis: Basis) -> Duration {
+        let end = |lease| self.lease_ends.get(&lease).copied();
+        match basis {
+            Basis::Claim => self.claims.deadline(segment),
+            Basis::Lease(lease) => end(lease).unwrap_or_default(),
+            Basis::FirstAssignment(lease) => end(lease).unwrap_or(NEVER),
+            Basis::OnlyTrunk(Some(lease)) if !self.is_irreplaceable && end(lease).is_none() => {
+                Duration::ZERO
+            }
+            Basis::OnlyTrunk(_) | Basis::Election => NEVER,
+            Basis::Unassigned => Duration::ZERO,
         }
     }
 
-    pub(super) fn open_until(
-        &self,
-        generation: Generation,
-        group: VlanGroupId,
-        requirement: Requirement,
-    ) -> Duration {
-        match (requirement, self.deadlines.get(&(generation, group))) {
-            (Requirement::Nothing, _)
-            | (Requirement::LeaseOnceHeld, None)
-            | (Requirement::OpenedOnce, Some(_)) => NEVER,
-            (_, until) => until.copied().unwrap_or_default(),
-        }
+    /// Returns the VIDs for which the assignment of `leases` gives this host a deadline that satisfies `test`.
+    pub(super) fn entitled(&self, leases: &Leases, test: impl Fn(Duration) -> bool) -> Vids {
+        let segments: Vec<&Name> = leases.assignments.current().segments.keys().collect();
+        vids::of_groups(&leases.assignments, |id, group| {
+            let segment = segments[usize::from(group.segment)];
+            test(self.deadline(segment, leases.basis(&self.host, id, group)))
+        })
     }
 
-    /// Returns the leases and claims that the tables of `host` need, per deadline slot.
-    pub(super) fn needs_of(&self, Host { topology, view }: Host<'_>) -> Vec<Need> {
-        // Creates an entry that requires no lease, so that its slot does not keep a deadline from earlier tables.
-        let free = |slot| Need {
-            slot,
-            generation: Generation(0),
-            groups: BTreeMap::new(),
-            carried: BTreeSet::new(),
-            claim: None,
-        };
-        let mut needs = Vec::new();
-        for trunk in topology.trunks.values() {
-            let gateway = topology.gateway_bridges.get(&trunk.gateway_bridge);
-            let is_mlag = gateway.is_some_and(|gateway| gateway.mode == RedundancyMode::Mlag);
-            let lag = topology.lag_of_trunk(trunk).filter(|_| is_mlag);
-            let segment = &trunk.gateway_bridge;
-            let verdict = view.verdicts.as_ref().and_then(|verdicts| verdicts.get(segment));
-            let adopted = verdict.map(|one| one.adopted_by(&view.host)).unwrap_or_default();
-            let overruled = verdict.map(|one| one.withheld.union(&adopted)).unwrap_or_default();
-            let is_exposed = view.leases.is_none()
-                && gateway.is_some_and(|gateway| gateway.failover_without_witness)
-                && verdict.is_some_and(|verdict| verdict.has_listened)
-                && self.claims.is_shared(segment);
-            let claim = (is_exposed || !adopted.is_empty()).then_some(segment);
-            let linked = topology.carried_vids(trunk).intersection(&topology.linked_vids(segment));
-            let here = topology.links_of_trunk(trunk).iter().filter(|link| link.host == view.host);
-            for interface in here.filter_map(|link| view.interface_id(&link.interface)) {
-                let slot = lag.map_or(DeadlineSlot::Trunk(interface), |lag| {
-                    DeadlineSlot::Bum(lag.name.clone())
-                });
-                let claimed = Need { claim: claim.cloned(), ..free(slot.clone()) };
-                needs.extend([free(DeadlineSlot::Trunk(interface)), claimed]);
-                let leases = view.leases.as_ref();
-                needs.extend(leases.map(|one| self.need(one, slot, segment, &linked, &overruled)));
+    /// The bases of the rows in all tables that a worker may run.
+    pub(super) fn bases(&self) -> impl Iterator<Item = Basis> {
+        self.rows.values().flatten().flat_map(|trunk| trunk.bases.iter().copied())
+    }
+
+    /// Returns the VIDs that the newest tables forward on the trunks whose deadline satisfies `test`.
+    pub(super) fn open_vids(&self, test: impl Fn(Duration) -> bool) -> Vids {
+        let passes = |slot| test(self.slots.get(slot).copied().unwrap_or(NEVER));
+        let mut open = Vids::new();
+        for trunk in self.rows.values().next_back().into_iter().flatten() {
+            if trunk.slots.iter().any(passes) && !trunk.open.is_empty() {
+                open.entry(trunk.segment.clone()).or_default().add(&trunk.open);
             }
         }
-        needs
+        open
     }
 
-    /// Returns the leases that a trunk needs for its open, `linked` VIDs, except those that claims have `overruled`.
-    /// The assignment covers unlinked VIDs too, but their leases must not stop the trunk: they carry no data of a bridge.
-    fn need(
-        &self,
-        leases: &Leases,
-        slot: DeadlineSlot,
-        segment: &Name,
-        linked: &VlanSet,
-        overruled: &VlanSet,
-    ) -> Need {
-        let Leases { assignments, hosts, .. } = leases;
-        let open = leases.open.get(segment).cloned().unwrap_or_default();
-        let open = open.intersection(linked).difference(overruled);
-        let groups = assignments.vlan_groups_of(segment);
-        let groups = groups.filter(|(_, _, vids)| !vids.intersection(&open).is_empty());
-        let groups = groups.map(|(id, group, _)| (id, self.requirement(assignments, hosts, group)));
-        let carried = assignments.vlan_groups_of(segment);
-        let carried = carried.filter(|(_, _, vids)| !vids.intersection(linked).is_empty());
-        let carried = carried.map(|(id, ..)| id).collect();
-        Need {
-            slot,
-            generation: assignments.generation(),
-            groups: groups.collect(),
-            carried,
-            claim: None,
-        }
-    }
-
-    pub(super) fn needs_claim_deadline(&self) -> bool {
-        self.needs.values().flatten().any(|need| need.claim.is_some())
-    }
-
-    pub(super) fn set_deadlines(&mut self) {
+    pub(super) fn set_deadlines(&mut self, now: Duration) {
+        self.note_closed(&self.open_vids(|deadline| deadline <= now));
         let mut slots = BTreeMap::new();
-        for need in self.needs.values().flatten() {
-            let deadline = slots.entry(need.slot.clone()).or_insert(NEVER);
-            if let Some(segment) = &need.claim {
-                *deadline = self.claims.deadline(segment).min(*deadline);
+        for trunk in self.rows.values().flatten() {
+            // An interface must not keep a deadline from earlier tables.
+            for interface in &trunk.interfaces {
+                slots.entry(DeadlineSlot::Trunk(*interface)).or_insert(NEVER);
             }
-            for (group, requirement) in &need.groups {
-                *deadline = self.open_until(need.generation, *group, *requirement).min(*deadline);
+            let ends = trunk.bases.iter().map(|basis| self.deadline(&trunk.segment, *basis));
+            let end = ends.min().unwrap_or(NEVER);
+            for slot in &trunk.slots {
+                let deadline = slots.entry(slot.clone()).or_insert(NEVER);
+                *deadline = end.min(*deadline);
             }
         }
+        self.slots.clone_from(&slots);
         self.actions.push(Action::Deadlines(slots));
     }
 }

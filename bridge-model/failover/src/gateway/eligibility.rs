@@ -326,13 +326,17 @@ pub(super) fn unusable(host: Host<'_>, uplink: Link) -> BTreeSet<Name> {
     let mut usable: BTreeMap<&Name, bool> = BTreeMap::new();
     for trunk in topology.trunks.values() {
         if topology.links_of_trunk(trunk).iter().any(|link| link.host == view.host) {
-            *usable.entry(&trunk.gateway_bridge).or_default() |= is_connected(host, trunk)
-                && uplink == Link::Up
-                && !view.withdrawn_trunks.contains(&trunk.name);
+            *usable.entry(&trunk.gateway_bridge).or_default() |=
+                uplink == Link::Up && is_usable(host, trunk);
         }
     }
     usable.extend(view.left_out.gateway_bridges.iter().map(|name| (name, false)));
     usable.into_iter().filter(|(_, usable)| !usable).map(|(name, _)| name.clone()).collect()
+}
+
+/// Whether a trunk is connected and not withdrawn.
+pub(super) fn is_usable(host: Host<'_>, trunk: &TrunkPort) -> bool {
+    is_connected(host, trunk) && !host.view.withdrawn_trunks.contains(&trunk.name)
 }
 
 /// Whether a trunk is up, has carrier on this host, and is not err-disabled as a whole by BPDU guard or root guard.

@@ -3,14 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use bridge_model::assignment::VlanGroup;
-use bridge_model::compile::{Leases, Scope, Verdicts};
+use bridge_model::compile::{Basis, Leases, Scope, Verdicts};
 use bridge_model::replicated::NodeId;
 use bridge_model::topology::{Topology, TrunkPort};
 use bridge_model::types::{Name, VlanId};
 
-use super::deadlines::Requirement;
-use super::{Action, Gateway, Host};
+use super::{Action, Gateway, Host, NEVER};
 use crate::{Vids, vids};
 
 /// The fail-over inputs of the next compile.
@@ -45,11 +43,9 @@ impl Gateway {
         if let Some(running) = running {
             return Some(running.clone());
         }
-        let open = vids::of_groups(&assignments, |_, group| {
-            let requirement = self.requirement(&assignments, &self.hosts, group);
-            matches!(requirement, Requirement::LeaseOnceHeld | Requirement::Nothing)
-        });
-        Some(Leases { assignments, hosts: self.hosts.clone(), open, ..Leases::none() })
+        let leases = Leases { assignments, hosts: self.hosts.clone(), ..Leases::none() };
+        let open = self.entitled(&leases, |deadline| deadline == NEVER);
+        Some(Leases { open, ..leases })
     }
 
     pub(super) fn compile(&mut self, now: Duration, Host { topology, view }: Host<'_>) {
@@ -60,13 +56,11 @@ impl Gateway {
         let leases = self.leases(now, running);
         let passed_over = self.assignments.as_ref().map(|known| &known.current().passed_over);
         let passed_over = passed_over.cloned().unwrap_or_default();
-        let gained = leases.as_ref().map(|new| self.gained(running, new)).unwrap_or_default();
-        let issued = view.verdicts.as_ref().map(|running| self.claims.issue_verdicts(running));
-        let (verdicts, opened) = issued.unzip();
+        let verdicts = view.verdicts.is_some().then(|| self.claims.issue_verdicts());
         let is_same =
             (&leases, &passed_over, &verdicts) == (&view.leases, &view.passed_over, &view.verdicts);
         if is_same && fenced.is_empty() && !self.is_marker_due {
-            return self.announce_moved(now, &gained, &Vids::new());
+            return;
         }
         let is_replaceable = leases.as_ref().is_some_and(|new| self.is_replaceable(new, topology));
         self.is_irreplaceable &= !is_replaceable;
@@ -88,10 +82,7 @@ impl Gateway {
         }
         let change = Change { leases, passed_over, verdicts, fenced, needs_lease };
         self.actions.push(Action::Compile(Box::new(change)));
-        self.announce_moved(now, &gained, &lost);
-        if let Some(opened) = opened.filter(|vids| !vids.is_empty()) {
-            self.announce_rerouted(now, &opened);
-        }
+        self.announce_moved(now, &Vids::new(), &lost);
     }
 
     /// Returns the VIDs that siblings have adopted. This host must announce its VMs on those VIDs, because the adopter
@@ -140,10 +131,8 @@ impl Gateway {
         }
         let (generation, me) = (assignments.generation(), self.me());
         let is_fenced = me.is_some_and(|me| self.fenced.contains(&me));
-        let mut open = vids::of_groups(&assignments, |id, group| {
-            self.open_until(generation, id, self.requirement(&assignments, &self.hosts, group))
-                > now
-        });
+        let leases = Leases { assignments, hosts: self.hosts.clone(), ..Leases::none() };
+        let mut open = self.entitled(&leases, |deadline| deadline > now);
         let leased = open.clone();
         if let Some(old) = running.filter(|old| old.assignments.generation() == generation)
             && !is_fenced
@@ -153,7 +142,7 @@ impl Gateway {
         if open.is_empty() && !is_fenced {
             // Compile in the VIDs that this host is about to forward again, to avoid a second compile. The deadline
             // keeps them closed until then.
-            open = vids::of_groups(&assignments, |_, group| {
+            open = vids::of_groups(&leases.assignments, |_, group| {
                 Some(group.pair.designated) == me && group.previous.map(|was| was.designated) == me
             });
         }
@@ -165,31 +154,10 @@ impl Gateway {
         let trunk_down = self.unusable.iter().filter_map(named).collect();
         let fenced = self.names(&self.fenced).collect();
         let switchover = self.switchover_vids(running);
-        Some(Leases {
-            assignments,
-            hosts: self.hosts.clone(),
-            open,
-            fenced,
-            trunk_down,
-            switchover,
-        })
+        Some(Leases { open, fenced, trunk_down, switchover, ..leases })
     }
 
-    /// Returns the VIDs that this host forwards under `new` and did not forward, or not continuously, under `old`.
-    pub(super) fn gained(&mut self, old: Option<&Leases>, new: &Leases) -> Vids {
-        let mut gained = vids::without(&new.open, old.map_or(&Vids::new(), |old| &old.open));
-        let is_next =
-            old.is_none_or(|old| old.assignments.generation() != new.assignments.generation());
-        let given_up = if is_next { std::mem::take(&mut self.given_up) } else { BTreeSet::new() };
-        let has_lapsed = std::mem::take(&mut self.has_lapsed);
-        let mut regained = new.open.clone();
-        regained.retain(|segment, _| has_lapsed || given_up.contains(segment));
-        vids::add(&mut gained, &regained);
-        self.given_up.extend(self.own_unusable_segments());
-        gained
-    }
-
-    pub(super) fn own_unusable_segments(&self) -> Vec<Name> {
+    fn own_unusable_segments(&self) -> Vec<Name> {
         let own = self.unusable.iter().filter(|(member, _)| Some(*member) == self.me());
         own.filter_map(|(_, index)| self.segment(*index)).collect()
     }
@@ -201,11 +169,7 @@ impl Gateway {
 
     /// Whether another host may have replaced this one by the time it restarts.
     pub(super) fn is_replaceable(&self, leases: &Leases, topology: &Topology) -> bool {
-        let Leases { assignments, hosts, .. } = leases;
-        let is_alone = |group: &VlanGroup| {
-            let requirement = self.requirement(assignments, hosts, group);
-            matches!(requirement, Requirement::OpenedOnce | Requirement::Nothing)
-        };
+        let assignments = &leases.assignments;
         let assigned = vids::of_groups(assignments, |_, _| true);
         // A VID that has no DF now, as after a forced drain, may have any DF by the time of the restart.
         let is_vacant = |trunk: &TrunkPort| {
@@ -224,7 +188,10 @@ impl Gateway {
             topology.links_of_trunk(trunk).iter().any(|link| link.host == self.host)
         };
         let mut trunks = topology.trunks.values().filter(is_here).peekable();
-        let is_shared = !assignments.vlan_groups().iter().all(is_alone);
+        let shared = vids::of_groups(assignments, |id, group| {
+            !matches!(leases.basis(&self.host, id, group), Basis::OnlyTrunk(_))
+        });
+        let is_shared = !shared.is_empty();
         trunks.peek().is_some() && (is_shared || trunks.any(is_vacant))
     }
 }

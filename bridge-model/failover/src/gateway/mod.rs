@@ -18,8 +18,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bridge_model::assignment::{Assignments, Generation, VlanGroupId};
-use bridge_model::compile::{FailedOver, HostView, Leases, Link};
+use bridge_model::assignment::{Assignments, Generation};
+use bridge_model::compile::{FailedOver, HostView, LeaseId, Leases, Link};
 use bridge_model::replicated::NodeId;
 use bridge_model::topology::Topology;
 use bridge_model::types::{Epoch, Name};
@@ -28,7 +28,9 @@ use crate::claims::{Claims, Outgoing, Received, Run, Setting, Source};
 use crate::lease::{Readiness, Succession};
 use crate::member::{Order, Overview, Report};
 use crate::switchover::Unforwarded;
-use crate::{Timing, Vids, vids};
+use crate::{Timing, Vids};
+
+use self::deadlines::TrunkRows;
 
 pub use announcements::Round;
 pub use deadlines::{DeadlineSlot, NEVER};
@@ -84,8 +86,8 @@ pub enum Event<'a> {
     /// The newest tables forward these VIDs on a different trunk, or on one whose frames did not reach the switch
     /// before.
     Rerouted(Vids),
-    /// The control thread checks whether announcements are due. Carries the leases of the running tables.
-    Announce(Option<&'a Leases>),
+    /// The control thread checks whether announcements are due.
+    Announce,
     /// The last announcement round sent this many frames.
     Announced(usize),
     /// The switchover relay has received these frames and has not forwarded them.
@@ -164,24 +166,22 @@ pub struct Gateway {
     overview: Arc<Overview>,
     overview_at: Duration,
     claims: Claims,
-    /// VIDs that this host has gained by static election and that the workers do not forward yet.
-    newly_elected: Vids,
-    /// The forwarding deadline of each VLAN group.
-    deadlines: BTreeMap<(Generation, VlanGroupId), Duration>,
-    /// A lease was renewed after all deadlines had expired, so another host may have forwarded in between.
-    has_lapsed: bool,
+    /// When each of this host's leases ends.
+    lease_ends: BTreeMap<LeaseId, Duration>,
     /// All deadlines had expired when the current generation arrived, so other hosts may have fenced this one.
     had_lost_leases: bool,
-    /// The leases needed by each set of tables that a worker may still run.
-    needs: BTreeMap<Epoch, Vec<deadlines::Need>>,
+    /// This host's rows in each set of tables that a worker may still run.
+    rows: BTreeMap<Epoch, Vec<TrunkRows>>,
+    /// The deadlines that the workers have.
+    slots: BTreeMap<DeadlineSlot, Duration>,
+    /// The VIDs whose MACs are announced when this host next forwards them.
+    unannounced: Vids,
     /// Members that were fenced in the current generation.
     fenced: BTreeSet<NodeId>,
     /// Members that were fenced since the last compile.
     newly_fenced: BTreeSet<NodeId>,
     /// Members that cannot use a segment, with the segment's index in the assignment.
     unusable: BTreeSet<(NodeId, u16)>,
-    /// Segments that this host has given up in the running generation.
-    given_up: BTreeSet<Name>,
     /// When the static election resumes, which is after all leases have ended.
     static_from: Option<Duration>,
     /// Since when a change has been waiting for a compile.
@@ -194,7 +194,7 @@ pub struct Gateway {
     stopping: Option<switchover::Stopping>,
     /// VLAN groups gained from another host that workers do not forward yet, with the time when that host was last
     /// heard.
-    successions: BTreeMap<(Generation, VlanGroupId), (Succession, Duration)>,
+    successions: BTreeMap<LeaseId, (Succession, Duration)>,
     watch: Option<announcements::Watch>,
     actions: Vec<Action>,
 }
@@ -218,16 +218,15 @@ impl Gateway {
             all_hosts: BTreeMap::new(),
             overview: Arc::default(),
             overview_at: now,
-            newly_elected: Vids::new(),
             claims: Claims::new(now, run, host),
-            deadlines: BTreeMap::new(),
-            has_lapsed: false,
+            lease_ends: BTreeMap::new(),
             had_lost_leases: false,
-            needs: BTreeMap::new(),
+            rows: BTreeMap::new(),
+            slots: BTreeMap::new(),
+            unannounced: announcements::contested(host),
             fenced: BTreeSet::new(),
             newly_fenced: BTreeSet::new(),
             unusable: BTreeSet::new(),
-            given_up: BTreeSet::new(),
             static_from: None,
             waiting_since: None,
             standby: standby::Standby::new(view.leases.clone()),
@@ -282,21 +281,18 @@ impl Gateway {
                         .as_ref()
                         .is_some_and(|new| self.is_replaceable(new, host.topology));
                 self.needs_compile |= self.is_marker_due;
-                vids::add(&mut self.newly_elected, &self.claims.publish(now, host));
-                self.needs.insert(tables, self.needs_of(host));
+                self.claims.publish(now, host);
+                self.rows.insert(tables, TrunkRows::of_all(host));
                 self.stand_by(tables, host.view.leases.as_ref());
-                self.set_deadlines();
+                self.set_deadlines(now);
+                self.note_published(host);
                 self.report_unusable(host);
             }
             Event::Running(tables, leases) => {
                 self.is_quiescent = true;
-                self.needs.retain(|older, _| *older >= tables);
-                self.set_deadlines();
+                self.rows.retain(|older, _| *older >= tables);
+                self.set_deadlines(now);
                 self.claims.retire_tables();
-                let elected = std::mem::take(&mut self.newly_elected);
-                if !elected.is_empty() {
-                    self.announce_rerouted(now, &elected);
-                }
                 // Store the restart marker before reporting the generation as applied, because a backup is assigned as
                 // soon as this host claims the generation.
                 if let Some(leases) = leases.filter(|_| !self.is_marker_due) {
@@ -311,8 +307,8 @@ impl Gateway {
                 self.report_unusable(host);
             }
             Event::TunnelUp(vids) => self.announce_moved(now, &Vids::new(), &vids),
-            Event::Rerouted(vids) => self.announce_rerouted(now, &vids),
-            Event::Announce(running) => self.announce(now, running),
+            Event::Rerouted(vids) => self.note_closed(&vids),
+            Event::Announce => self.announce(now),
             Event::Announced(frames) => self.allow_for_sending(frames),
             Event::NotForwarded(frames) => self.send_digests(&frames),
             Event::Claims(received) => self.poll_claims(now, received),
@@ -365,9 +361,8 @@ impl Gateway {
             Report::Committed(assignments) => self.commit(now, assignments),
             Report::Deadline { generation, group, left, succession } => {
                 let until = if left.is_zero() { Duration::ZERO } else { now + left };
-                self.has_lapsed |= !left.is_zero() && self.have_all_leases_expired(now);
-                let before = self.deadlines.insert((generation, group), until).unwrap_or_default();
-                self.set_deadlines();
+                let before = self.lease_ends.insert((generation, group), until).unwrap_or_default();
+                self.set_deadlines(now);
                 if let Some(succession) = succession {
                     self.note_succession(now, (generation, group), succession);
                 }
@@ -386,9 +381,6 @@ impl Gateway {
                 self.fenced.extend(failed.members);
                 self.unusable = failed.trunks;
                 self.is_switchover_disturbed |= self.has_participant_failed();
-                // Record the lost segments now. The trunk may be up again before the next compile, but the switch has
-                // still flushed the MACs learned on it.
-                self.given_up.extend(self.own_unusable_segments());
             }
             Report::Overview(overview) => {
                 if overview.lease.is_some() != self.overview.lease.is_some() {
@@ -404,17 +396,17 @@ impl Gateway {
     }
 
     fn have_all_leases_expired(&self, now: Duration) -> bool {
-        !self.deadlines.is_empty() && self.deadlines.values().rev().all(|until| *until <= now)
+        !self.lease_ends.is_empty() && self.lease_ends.values().rev().all(|until| *until <= now)
     }
 
     fn commit(&mut self, now: Duration, assignments: Option<Arc<Assignments>>) {
         let before = self.generation();
-        let has_forwarded = !self.deadlines.is_empty();
+        let has_forwarded = !self.lease_ends.is_empty();
         let have_leases_expired = self.have_all_leases_expired(now);
         (self.assignments, self.knows_assignments) = (assignments, true);
         if let Some(known) = &self.assignments {
             let first = known.previous().unwrap_or(known.current()).generation;
-            self.deadlines.retain(|(generation, _), _| *generation >= first);
+            self.lease_ends.retain(|(generation, _), _| *generation >= first);
         }
         // A host that started without needing a lease has never waited for other hosts, and does not wait now.
         let is_free = before.is_none() && self.is_irreplaceable;
@@ -446,9 +438,7 @@ impl Gateway {
         }
         // After a conflict, the switch may have learned MACs on the other forwarder's trunk.
         let regained = self.claims.take_regained();
-        if !regained.is_empty() {
-            self.announce_rerouted(now, &regained);
-        }
+        self.note_closed(&regained);
         self.needs_compile |= self.switchover.take_if(|switchover| now >= switchover.end).is_some();
         if std::mem::take(&mut self.needs_compile) {
             self.begin_watch(now);

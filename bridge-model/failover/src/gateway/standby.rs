@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bridge_model::assignment::{Assignments, VlanGroup, VlanGroupId};
-use bridge_model::compile::{FailedOver, Leases};
+use bridge_model::compile::{Basis, FailedOver, Leases};
 use bridge_model::replicated::NodeId;
 use bridge_model::types::Epoch;
 
@@ -45,8 +45,8 @@ pub(super) struct Standby {
     in_force: StandbyGroups,
     /// The groups that come into force once the workers have emptied their queues.
     marked: Option<StandbyGroups>,
-    /// VIDs that were taken over and are not announced yet, because the workers do not forward them yet.
-    unannounced: Vids,
+    /// VIDs were taken over that the workers do not forward yet.
+    pub(super) is_opening: bool,
 }
 
 impl Standby {
@@ -88,18 +88,13 @@ impl Gateway {
 
     /// Returns the VIDs that this host may forward now, under the assignment of the newest tables.
     pub fn leased(&self, now: Duration) -> Vids {
-        let Some(Leases { assignments, hosts, .. }) = &self.standby.leases else {
-            return Vids::new();
-        };
-        vids::of_groups(assignments, |id, group| {
-            let requirement = self.requirement(assignments, hosts, group);
-            self.open_until(assignments.generation(), id, requirement) > now
-        })
+        let leases = self.standby.leases.as_ref();
+        leases.map(|leases| self.entitled(leases, |deadline| deadline > now)).unwrap_or_default()
     }
 
     /// Whether the takeover thread has work, or waits for the workers.
     pub fn is_failing_over(&self, now: Duration) -> bool {
-        !self.standby.unannounced.is_empty() || self.wanted_groups(now) != self.standby.in_force
+        self.standby.is_opening || self.wanted_groups(now) != self.standby.in_force
     }
 
     /// Updates the standby state for tables that are about to be published.
@@ -114,7 +109,7 @@ impl Gateway {
             self.standby.in_force.rerouted.retain(|group| held.rerouted.contains(group));
             (self.standby.leases, self.standby.held) = (leases.cloned(), held);
         }
-        self.require_taken_groups();
+        self.add_taken_rows();
     }
 
     /// Returns the VLAN groups that have standby entries under `leases`. A group in switchover has none: it needs a
@@ -203,7 +198,7 @@ impl Gateway {
     pub(super) fn fail_over(&mut self, now: Duration, progress: Progress) {
         // The epochs differ while the control thread is publishing newer tables.
         let is_newest = progress.tables == self.standby.tables;
-        if is_newest && progress.are_current {
+        if is_newest && progress.are_current && std::mem::take(&mut self.standby.is_opening) {
             self.finish_takeover(now);
         }
         let wanted = self.wanted_groups(now);
@@ -214,32 +209,34 @@ impl Gateway {
             self.actions.push(Action::MarkQueues);
             self.begin_watch(now);
         } else if is_newest && progress.have_emptied_queues {
-            let gained = self.standby.vids(&(&wanted.taken - &self.standby.in_force.taken));
-            vids::add(&mut self.standby.unannounced, &gained);
+            self.standby.is_opening |= !wanted.taken.is_subset(&self.standby.in_force.taken);
             (self.standby.in_force, self.standby.marked) = (wanted, None);
-            self.require_taken_groups();
-            self.set_deadlines();
+            self.add_taken_rows();
+            self.set_deadlines(now);
             self.actions.push(Action::FailOver(self.failed_over()));
         }
     }
 
-    fn require_taken_groups(&mut self) {
-        for need in self.needs.get_mut(&self.standby.tables).into_iter().flatten() {
-            need.add_taken(&self.standby.in_force.taken);
+    /// Adds the VLAN groups that standby entries have taken over to the rows of the newest tables.
+    fn add_taken_rows(&mut self) {
+        let Standby { tables, leases: Some(Leases { assignments, .. }), in_force, .. } =
+            &self.standby
+        else {
+            return;
+        };
+        for trunk in self.rows.get_mut(tables).into_iter().flatten() {
+            let segment = trunk.segment.clone();
+            let groups = assignments.vlan_groups_of(&segment);
+            for (id, _, vids) in groups.filter(|(id, ..)| in_force.taken.contains(id)) {
+                trunk.add(vids, Basis::Lease((assignments.generation(), id)));
+            }
         }
     }
 
     fn finish_takeover(&mut self, now: Duration) {
-        let mut gained = std::mem::take(&mut self.standby.unannounced);
-        let Some(compiled) = self.standby.leases.as_ref().filter(|_| !gained.is_empty()) else {
-            return;
-        };
+        let Some(compiled) = &self.standby.leases else { return };
         let running = self.standby.widened(Some(compiled)).unwrap_or_else(|| compiled.clone());
-        vids::keep(&mut gained, &running.open);
-        // If these are the only forwarded VIDs, this announcement round also covers any lease lapse, so the next
-        // compile need not restart the announcements.
-        self.has_lapsed &= gained != running.open;
-        self.announce_at_once(now, gained);
+        self.announce_at_once(now);
         self.record_takeovers(now, &running);
     }
 }

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bridge_model::assignment::{DfPair, Generation, VlanGroup, VlanGroupId};
-use bridge_model::compile::Leases;
+use bridge_model::compile::{Basis, Leases};
 use bridge_model::replicated::NodeId;
 use bridge_model::topology::Topology;
 
@@ -178,7 +178,7 @@ impl Gateway {
         generation: Generation,
         group: VlanGroupId,
     ) -> bool {
-        self.deadlines.get(&(generation, group)).is_some_and(|until| *until > now)
+        self.lease_ends.get(&(generation, group)).is_some_and(|until| *until > now)
     }
 
     /// Whether all hosts send to the new forwarders by now.
@@ -233,10 +233,13 @@ impl Gateway {
     /// Whether workers forward a VID that another host could take.
     fn forwards_with_backup(&self, now: Duration) -> bool {
         let Some(assignments) = &self.assignments else { return false };
-        self.needs.values().flatten().flat_map(|need| need.groups.keys()).any(|group| {
+        self.bases().any(|basis| {
+            let (Basis::Lease((_, group)) | Basis::FirstAssignment((_, group))) = basis else {
+                return false;
+            };
             let line = assignments.vlan_groups().get(group.index()).map(|group| group.pair);
             line.is_some_and(|line| line.backup.is_some() && !line.is_alone())
-                && self.is_open(now, assignments.generation(), *group)
+                && self.is_open(now, assignments.generation(), group)
         })
     }
 }

@@ -148,6 +148,16 @@ impl Bench {
         }
     }
 
+    /// Lets the workers run the newest tables, and returns the VIDs whose announcements begin.
+    fn announced(&mut self) -> Vids {
+        self.run();
+        self.gateway.watch = None;
+        match self.gateway.handle(NOW, Event::Announce).pop() {
+            Some(Action::Announce(round)) => round.gained,
+            _ => Vids::new(),
+        }
+    }
+
     fn run(&mut self) -> Vec<Action> {
         self.gateway.handle(NOW, Event::Running(Epoch(self.tables), self.view.leases.as_ref()))
     }
@@ -194,7 +204,7 @@ fn trunk_deadline_is_the_earliest_lease_end_of_all_running_tables() {
     assert_eq!(bench.publish(), NOW + LEASE / 2);
 
     // A lapsed lease removes nothing from the tables, because it may return at once.
-    bench.gateway.deadlines.clear();
+    bench.gateway.lease_ends.clear();
     assert_eq!(bench.compile(), [10, 20]);
     assert_eq!(deadline(&bench.run()), Duration::ZERO);
 }
@@ -212,10 +222,10 @@ fn lease_of_an_unlinked_vid_does_not_limit_the_trunk_deadline() {
 
 #[test]
 fn change_reported_during_announcements_is_watched_for_the_full_time() {
-    let mut bench = Bench::of("gw-a", "p0", None);
+    let mut bench = Bench::leased();
+    bench.set_lease(10, NOW);
     bench.publish();
     bench.run();
-    bench.gateway.handle(NOW, Event::Rerouted(only(10)));
     let (timing, step) = (bench.gateway.timing(), Duration::from_millis(10));
     let reported = NOW + timing.takeover_watch();
 
@@ -224,7 +234,7 @@ fn change_reported_during_announcements_is_watched_for_the_full_time() {
         if now == reported {
             bench.gateway.begin_watch(now);
         }
-        let actions = bench.gateway.handle(now, Event::Announce(None));
+        let actions = bench.gateway.handle(now, Event::Announce);
         ends.extend((actions.last() == Some(&Action::EndWatch)).then_some(now));
     }
 
@@ -235,6 +245,7 @@ fn change_reported_during_announcements_is_watched_for_the_full_time() {
 fn case_63_backup_with_lease_and_empty_queues_takes_over_without_compile() {
     let mut bench = Bench::leased();
     bench.publish();
+    bench.announced();
     bench.report(Report::Failed(Failed { members: [THERE].into(), ..Failed::default() }));
     assert_eq!(bench.stand_by(true), [], "the fence alone opens nothing");
 
@@ -283,6 +294,9 @@ fn case_67_compile_after_takeover_does_not_restart_announcements() {
     let actions = bench.gateway.handle(NOW, Event::Workers { host, have_emptied_queues: true });
 
     assert!(matches!(actions[..], [Action::Compile(_)]), "{actions:?}");
+    assert_eq!(bench.compile(), [20]);
+    bench.publish();
+    assert_eq!(bench.announced(), Vids::new());
 }
 
 #[test]
@@ -445,23 +459,29 @@ fn takeover_is_reported_once_if_next_assignment_arrives_before_tables_are_compil
 }
 
 #[test]
-fn vlans_regained_after_a_trunk_failure_are_announced_again() {
-    let open = Vids::from([(name("gw"), [vid(10)].into_iter().collect())]);
-    let leases = |generation: u64| Leases {
-        assignments: Arc::new(Assignments::new(paired(generation), None)),
-        open: open.clone(),
-        ..Leases::none()
-    };
-    let steps = [7, 7, 8, 9].map(leases);
+fn r6_vlan_is_announced_once_after_whatever_had_closed_it() {
+    let causes: [fn(&mut Bench, bool); 3] = [
+        |bench, is_open| bench.set_lease(10, if is_open { LEASE } else { Duration::ZERO }),
+        |bench, is_open| {
+            bench.view.interfaces[0].link = if is_open { Link::Up } else { Link::Down };
+            bench.publish();
+        },
+        |bench, is_open| {
+            let narrow = SITE.replacen("interface: p0", "interface: p0, allowed: [20]", 1);
+            bench.topology =
+                site::parse("site.yaml", if is_open { SITE } else { &narrow }).unwrap();
+            bench.publish();
+        },
+    ];
     let mut bench = Bench::leased();
-    // The trunk fails and recovers before any compile has seen it down.
-    bench.report(Report::Failed(Failed { trunks: [(HERE, 0)].into(), ..Failed::default() }));
-    bench.report(Report::Failed(Failed::default()));
-
-    let gained = steps.windows(2).map(|two| bench.gateway.gained(two.first(), &two[1]));
-
-    let none = Vids::new;
-    assert_eq!(gained.collect::<Vec<_>>(), [none(), open, none()]);
+    bench.publish();
+    assert_eq!(bench.announced(), only(10));
+    for set_open in causes {
+        set_open(&mut bench, false);
+        assert_eq!(bench.announced(), Vids::new());
+        set_open(&mut bench, true);
+        assert_eq!([bench.announced(), bench.announced()], [only(10), Vids::new()]);
+    }
 }
 
 fn healthy_overview() -> Overview {

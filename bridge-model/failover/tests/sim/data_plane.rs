@@ -376,7 +376,7 @@ impl DataPlane {
             self.handle_with_host(io, |host| Event::Running(epoch, host.view.leases.as_ref()));
             self.relay.mark_running();
         }
-        self.handle_with_host(io, |host| Event::Announce(host.view.leases.as_ref()));
+        self.handle(io, Event::Announce);
     }
 
     fn follow_links(&mut self, io: &mut Io<'_>) {

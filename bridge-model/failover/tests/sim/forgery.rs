@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bridge_model::topology::VlanSet;
-use failover::claims::{Basis, Claim, Flags, Run};
+use failover::claims::{Claim, Flags, Run, Standing};
 
 use crate::site::{self, HOSTS};
 use crate::support::Random;
@@ -42,7 +42,7 @@ fn altered(claim: Claim, random: &mut Random) -> Claim {
         run: random.pick(&[claim.run, run]),
         stamp: claim.stamp + Duration::from_millis(random.pick(&[1, 1_000_000])),
         hold_time: random.pick(&[claim.hold_time, Duration::ZERO, Duration::from_secs(50)]),
-        basis: random.pick(&[Basis::Static, Basis::Leased]),
+        standing: random.pick(&[Standing::Static, Standing::Leased]),
         flags: Flags {
             is_listening,
             is_settled,

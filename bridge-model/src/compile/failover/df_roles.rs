@@ -1,5 +1,4 @@
-//! Determines the designated forwarder (DF) of each VLAN: from the cluster's leases or, without leases, by static
-//! election from the site. Gateways' claims override both.
+//! The hosts that have a part in each VLAN: its designated forwarder (DF), its backup, and those of a switchover.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,22 +12,25 @@ use crate::types::{Name, NodeId, VlanId};
 /// The DFs and their backups, by gateway bridge and VID.
 #[derive(Debug)]
 pub(crate) struct DfRoles<'a> {
-    here: &'a Name,
-    elected: Elected<'a>,
+    pub(super) here: &'a Name,
+    pub(super) leases: Option<&'a Leases>,
+    pub(super) elected: Elected<'a>,
     granted: BTreeMap<&'a Name, Granted<'a>>,
     /// The hosts that share the LAGs of each gateway bridge in mode `mlag`, with their trunks.
     shared: BTreeMap<&'a Name, Trunks<'a>>,
     /// The hosts that the cluster may make DF, with their trunks.
     eligible: BTreeMap<&'a Name, Trunks<'a>>,
-    claimed: BTreeMap<&'a Name, Claimed<'a>>,
+    pub(super) claimed: BTreeMap<&'a Name, Claimed<'a>>,
 }
 
 /// The effect of gateways' VLAN claims on the DF roles of one gateway bridge.
 #[derive(Debug, Default)]
-struct Claimed<'a> {
+pub(super) struct Claimed<'a> {
     /// VIDs that this host must not forward, even as their DF.
-    closed: VlanSet,
-    verdict: Option<&'a Verdict>,
+    pub(super) closed: VlanSet,
+    pub(super) verdict: Option<&'a Verdict>,
+    /// Without arbiters, a sibling would take over if this host's claims ceased.
+    pub(super) is_lost_by_silence: bool,
 }
 
 impl<'a> Claimed<'a> {
@@ -40,8 +42,15 @@ impl<'a> Claimed<'a> {
             carried.add(&topology.carried_vids(trunk));
         }
         let verdict = verdicts.get(gateway);
-        let closed = verdict.unwrap_or(&Verdict::default()).closed(&own.intersection(&others));
-        Self { closed, verdict }
+        let shared = own.intersection(&others);
+        let closed = verdict.unwrap_or(&Verdict::default()).closed(&shared);
+        let is_lost_by_silence = verdict.is_some_and(|verdict| verdict.has_listened)
+            && topology
+                .gateway_bridges
+                .get(gateway)
+                .is_some_and(|one| one.failover_without_witness)
+            && !shared.intersection(&topology.linked_vids(gateway)).is_empty();
+        Self { closed, verdict, is_lost_by_silence }
     }
 
     fn adopter(&self, vid: VlanId) -> Option<&'a Name> {
@@ -179,6 +188,7 @@ impl<'a> DfRoles<'a> {
     pub(crate) fn new(topology: &'a Topology, view: &'a HostView) -> Self {
         let mut df_roles = Self {
             here: &view.host,
+            leases: view.leases.as_ref(),
             elected: Elected::default(),
             granted: BTreeMap::new(),
             shared: BTreeMap::new(),
@@ -243,24 +253,6 @@ impl<'a> DfRoles<'a> {
     /// VLAN.
     pub(crate) fn is_overruled(&self, gateway: &Name, vid: VlanId) -> bool {
         self.is_closed(gateway, vid) || self.adopter(gateway, vid).is_some()
-    }
-
-    /// Whether this host may forward `vid` of a gateway bridge.
-    pub(crate) fn is_local_df(&self, gateway: &'a Name, vid: VlanId) -> bool {
-        self.forwarder(gateway, vid) == Some(self.here)
-    }
-
-    /// The host that forwards `vid` of a gateway bridge, as far as this host knows. If this host is the DF but is not
-    /// forwarding, returns the backup, which is about to take over.
-    pub(crate) fn forwarder(&self, gateway: &'a Name, vid: VlanId) -> Option<&'a Name> {
-        let may_open = !self.is_closed(gateway, vid);
-        self.adopter(gateway, vid).or_else(|| match self.granted.get(gateway) {
-            Some(granted) if may_open && granted.is_open(vid) => Some(self.here),
-            Some(granted) => granted.forwarders(vid).find(|host| *host != self.here),
-            None => {
-                self.elected.forwarder(gateway, vid).filter(|host| may_open || *host != self.here)
-            }
-        })
     }
 
     /// This host's role in the switchover of a VID, if any.

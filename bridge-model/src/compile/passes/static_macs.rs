@@ -49,7 +49,7 @@ fn static_mac_port_key(local: &Local<'_>, entry: &StaticMac) -> Option<BridgePor
         if local.is_single_bridge_port(&key) {
             return Some(BridgePortKey::segment(&key));
         }
-        let df = local.df_roles.forwarder(gateway, vid)?;
+        let df = local.df_roles.rows(gateway, &[vid].into_iter().collect()).pop()?.forwarder;
         if df != here {
             return Some(BridgePortKey::Peer(Name::of_peer(df)));
         }

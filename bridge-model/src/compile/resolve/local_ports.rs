@@ -305,15 +305,15 @@ impl<'a> Local<'a> {
                 }
                 RedundancyMode::StpTransparent | RedundancyMode::Mlag => true,
             };
-            let is_df = |vid: &VlanId| self.df_roles.is_local_df(&local.gateway.name, *vid);
             let won = elected.entry(local.trunk.name.clone()).or_default();
             if local.is_usable
                 && let Some(vids) = self.extent.vids.get(&local.gateway.name)
             {
                 *won = won.difference(vids);
-                won.extend(
-                    vids.intersection(&local.carried).iter().filter(|vid| is_df(vid) && wins(vid)),
-                );
+                let rows =
+                    self.df_roles.rows(&local.gateway.name, &vids.intersection(&local.carried));
+                let own = rows.iter().filter(|row| *row.forwarder == self.view.host);
+                won.extend(own.flat_map(|row| row.vids.iter()).filter(wins));
             }
             df_vids.push(won.clone());
         }

@@ -130,7 +130,7 @@ impl Control {
     }
 
     pub(super) fn follow_announcements(&mut self) {
-        self.execute(self.failover.keeper.handle(Event::Announce(self.view.leases.as_ref())));
+        self.execute(self.failover.keeper.handle(Event::Announce));
         self.failover.common.announcer.send_queries();
     }
 
