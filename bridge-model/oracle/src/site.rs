@@ -112,8 +112,9 @@ impl Site {
     /// Returns a trunk's egress interface, or `None` if the trunk cannot send. For a LAG, returns its first local
     /// member.
     pub(super) fn egress_interface(&self, trunk: &TrunkPort) -> Option<InterfaceId> {
+        let is_leased = self.gateway_of(trunk).is_some_and(|one| one.mode == RedundancyMode::Lease);
         match self.topology.lag_of_trunk(trunk) {
-            _ if self.view.withdrawn_trunks.contains(&trunk.name) => None,
+            _ if is_leased && self.view.withdrawn_trunks.contains(&trunk.name) => None,
             None => self.interface_if_up(trunk.binding()),
             Some(lag) if self.view.lags_up.contains(&lag.name) => self.link_here(trunk),
             Some(_) => None,
@@ -217,7 +218,7 @@ impl Site {
         match gateway.mode {
             RedundancyMode::StpTransparent | RedundancyMode::Mlag => carriers,
             RedundancyMode::Lease => {
-                let one = election::trunk(vid, carriers.iter().copied()).cloned();
+                let one = self.view.elect_trunk(vid, carriers.iter().copied()).cloned();
                 carriers.into_iter().filter(|trunk| Some(&trunk.name) == one.as_ref()).collect()
             }
         }

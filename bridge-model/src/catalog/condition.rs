@@ -174,10 +174,10 @@ conditions! {
         effect: "The port or link carries no traffic, and the MACs learned on it were flushed.",
         remedy: "Plug in the cable, bring up the neighbour's port, or set `admin: down` if the port is meant to be down.";
     TrunkSilent = "TRUNK_SILENT", Error,
-        meaning: "A trunk has carrier, but trunk probes show that its switch port passes no frames in one direction or in both.",
-        effect: "If other trunks can take all its VLANs, this one is withdrawn and counts as a trunk without carrier. Otherwise its VLANs are cut off.",
+        meaning: "A trunk has carrier, but continuity checks show that its switch port passes no frames in one direction or in both.",
+        effect: "The trunk is withdrawn, and its VLANs move. Those that no other trunk can take are cut off.",
         remedy: "Check the switch port: its VLANs, spanning tree state, ACLs and error counters, and both fibres. The trunk returns by itself when probes pass.",
-        details: "It needs `trunkProbes` on the gateway bridge. See docs/redundancy/trunk-probes.md.";
+        details: "In mode `stp-transparent` it means that no trunk of the host forwards, as is normal while the switches listen after a start. See docs/redundancy/trunk-probes.md.";
     LoopCut = "LOOP_CUT", Error,
         meaning: "Loop detection found that frames sent on one port or VLAN come back on another, and has blocked one of the two.",
         effect: "The VLAN on this trunk, or this access port, carries no traffic. The other end of the loop and all other VLANs keep forwarding.",
@@ -360,13 +360,13 @@ conditions! {
         remedy: "Remove `lacp: static` from the LAG, or make the port channel on the switch static.",
         details: "The condition ends 90 s after the last LACPDU.";
     TrunkProbesLost = "TRUNK_PROBES_LOST", Warning,
-        meaning: "Probes between two trunks of a gateway bridge are lost, and the evidence does not show which trunk is at fault.",
+        meaning: "Probes or claims between two trunks of a gateway bridge are lost, and the evidence does not show which trunk is at fault.",
         effect: "No VLAN is moved. The VLANs of either trunk may be cut off from all or part of the physical network.",
         remedy: "Check both switch ports, the path between them, and that the switches flood 03:53:4c:50:52:42. To move the VLANs off a trunk, set `admin: down` on it.",
         details: "In a quiet network, a broadcast from an end host usually shows which trunk is at fault, unless that trunk forwards no VLAN and can still send. See docs/redundancy/trunk-probes.md.";
     VlanMissing = "VLAN_MISSING", Warning,
-        meaning: "Probes pass between two trunks in some VLANs, but not in those that the message names.",
-        effect: "Such a VLAN is cut off while the trunk that lacks it is its forwarder, now or after a fail-over. It is not moved.",
+        meaning: "Probes or claims pass between two trunks in some VLANs, but not in those that the message names.",
+        effect: "If the message names one trunk, another forwards the VLAN. If it names both, nothing moves, and the VLAN may be cut off.",
         remedy: "Allow the VLAN on the switch port and on the links between the switches, or leave it out of the trunk's `allowed` list.",
         details: "The message names one trunk if another receives frames in the VLAN, and otherwise both. See docs/redundancy/trunk-probes.md.";
     PvidInconsistent = "PVID_INCONSISTENT", Warning,
@@ -446,9 +446,9 @@ conditions! {
         remedy: "Give these VLANs a trunk on another gateway, or bring back what is missing or drained. For a second heartbeat path, put the gateways into one tunnel zone.",
         details: "The message names the VLANs and the failure. A host that is drained or silent, or whose trunk is down, does not count as a second path. The condition is not raised in a cluster with only one gateway.";
     TrunkUnmonitored = "TRUNK_UNMONITORED", Info,
-        meaning: "Trunks that could replace each other are checked only for carrier: they have neither trunk probes nor LACP.",
+        meaning: "Trunks that could replace each other are checked only for carrier: a host has several, and they have neither trunk probes nor LACP.",
         effect: "None yet. If a switch port keeps its link up and passes nothing, the VLANs of its trunk stop without a fail-over or an alarm.",
-        remedy: "In mode `lease`, set `trunkProbes: true` on the gateway bridge. In any mode, a LAG with LACP and without `fallback` detects a silent link.",
+        remedy: "Set `trunkProbes: true` on the gateway bridge. A LAG with LACP and without `fallback` also detects a silent link.",
         details: "A static LAG has no LACP, and one with `fallback` goes on without it. In mode `stp-transparent`, spanning tree covers a host that has two trunks. See docs/redundancy/trunk-probes.md.";
     Drained = "DRAINED", Info,
         meaning: "An operator has drained a host, so it forwards no VLANs.",

@@ -9,7 +9,8 @@ use std::fmt;
 
 use super::{Action, Change, Command, Edit, NodeId, Object, Replicated};
 use crate::topology::{
-    ControlPlane, Fragmentation, Kind, MacPolicy, Mirror, RateLimit, SendsTo, Topology, TunnelZone,
+    ControlPlane, Fragmentation, Kind, MacPolicy, Mirror, RateLimit, RedundancyMode, SendsTo,
+    Topology, TunnelZone,
 };
 
 /// A version of the log's format and of the rules that apply it.
@@ -23,8 +24,10 @@ impl LogVersion {
     pub const V2: Self = Self(2);
     /// Release 0.3.0.
     pub const V3: Self = Self(3);
+    /// Release 0.4.0.
+    pub const V4: Self = Self(4);
     /// The newest version that this build can apply.
-    pub const NEWEST: Self = Self::V3;
+    pub const NEWEST: Self = Self::V4;
 
     /// Converts a version number from a message. Release 0.1.0 sends no number, so 0 means version 1.
     pub const fn from_wire(number: u32) -> Self {
@@ -178,8 +181,14 @@ fn of_underlay_lags(object: &Object) -> LogVersion {
 }
 
 fn of_trunk_probes(object: &Object) -> LogVersion {
-    let is_newer = matches!(object, Object::GatewayBridge(gateway) if gateway.trunk_probes);
-    if is_newer { LogVersion::V2 } else { LogVersion::V1 }
+    match object.bare() {
+        Object::GatewayBridge(gateway) if gateway.trunk_probes => match gateway.mode {
+            // Earlier releases refuse this site.
+            RedundancyMode::StpTransparent => LogVersion::V4,
+            RedundancyMode::Lease | RedundancyMode::Mlag => LogVersion::V2,
+        },
+        _ => LogVersion::V1,
+    }
 }
 
 fn of_mac_policy(object: &Object) -> LogVersion {

@@ -332,11 +332,11 @@ fn partial_document_is_validated_against_base_site() {
 }
 
 #[test]
-fn trunk_probes_need_mode_lease() {
+fn trunk_probes_are_refused_in_mode_mlag() {
     let site = |mode| format!("gatewayBridges: [{{name: gw, mode: {mode}, trunkProbes: true}}]");
-    assert!(parse("site.yaml", &site("lease")).is_ok());
-    for mode in ["mlag", "stp-transparent"] {
-        let errors = parse("site.yaml", &site(mode)).unwrap_err();
-        assert_eq!(errors.iter().map(|error| error.code).collect::<Vec<_>>(), ["probes_need_mode"]);
+    for mode in ["lease", "stp-transparent"] {
+        assert!(parse("site.yaml", &site(mode)).is_ok());
     }
+    let errors = parse("site.yaml", &site("mlag")).unwrap_err();
+    assert_eq!(errors.iter().map(|error| error.code).collect::<Vec<_>>(), ["probes_need_mode"]);
 }

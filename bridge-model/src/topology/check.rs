@@ -177,7 +177,7 @@ impl Topology {
             if gateway.transit && !transparent {
                 errors.push(TopologyError::TransitNeedsMode { object: object() });
             }
-            if gateway.trunk_probes && gateway.mode != RedundancyMode::Lease {
+            if gateway.trunk_probes && gateway.mode == RedundancyMode::Mlag {
                 errors.push(TopologyError::ProbesNeedMode { object: object() });
             }
             for (&address, &policy) in &gateway.reserved {

@@ -216,9 +216,9 @@ site_errors! {
         help: ("set `mirrorTo` to an unused interface"),
         spot: FieldPath::of("mirrorTo"), other: Some(other);
     ProbesNeedMode { object: ObjectRef } = "probes_need_mode",
-        meaning: "`trunkProbes` is set outside mode `lease`. A switch sends nothing back into a LAG, and a spanning tree blocks ports on purpose.",
-        message: ("{object}: trunkProbes is on, but trunks can probe each other only in mode lease"),
-        help: ("remove `trunkProbes`: LACP and spanning tree watch the links there"),
+        meaning: "`trunkProbes` is set in mode `mlag`. A switch sends nothing back into a LAG.",
+        message: ("{object}: trunkProbes is on, but gateways cannot probe each other in mode mlag"),
+        help: ("remove `trunkProbes`: LACP watches the links there"),
         spot: FieldPath::of("trunkProbes"), other: None;
     PassNeedsMode {
         object: ObjectRef,

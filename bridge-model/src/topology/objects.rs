@@ -179,10 +179,10 @@ site_keys! {
             .note("See [which to choose](../concepts.md#which-mode-to-choose).");
         /// In mode `stp-transparent`: data frames also pass from trunk to trunk.
         transit: bool = false => Key::new("transit", BOOL).note("They keep their tags.");
-        /// In mode `lease`: the trunks probe each other through the physical network. A trunk whose link is
-        /// up while the switch passes nothing gives up its VLANs, and a VLAN that a switch port lacks is reported.
+        /// The trunks send each other probes through the physical network. These find a silent switch port or a missing
+        /// VLAN sooner than the gateways' claims do, and also between the trunks of one host. Not in mode `mlag`.
         trunk_probes: bool = false => Key::new("trunkProbes", BOOL)
-            .note("See [Trunk probes](../redundancy/trunk-probes.md).");
+            .note("See [Continuity checks](../redundancy/trunk-probes.md).");
         /// In a site without a witness: a gateway takes over the VLANs of another that is silent on management,
         /// underlay and trunk alike. If that gateway is only cut off, both forward.
         failover_without_witness: bool = false => Key::new("failoverWithoutWitness", BOOL)

@@ -60,6 +60,7 @@ impl Punts {
                         let binding =
                             Binding { host: view.host.clone(), interface: interface.name.clone() };
                         protection.guard_trunk(now, &binding, &frame);
+                        trunk_probes.handle_bpdu(now, &binding);
                         let (site, at) = (self.shared.site(), (&view.host, &interface.name));
                         scopes.extend(self.snooper.frame(now, &site.topology, at, &frame.bytes));
                     }
@@ -67,7 +68,7 @@ impl Punts {
                     PuntReason::LoopProbe => {
                         let site = self.shared.site();
                         let is_taken = trunk_frames::open(&site, &frame).is_some_and(|opened| {
-                            claims.receive_frame(&opened) || trunk_probes.handle_frame(now, &opened)
+                            trunk_probes.handle_frame(now, &opened) || claims.receive_frame(&opened)
                         });
                         if !is_taken {
                             protection.take_probe(now, &frame);

@@ -8,10 +8,11 @@ use std::time::Duration;
 use bridge_model::catalog::reason::{DropReason, PuntReason};
 use bridge_model::compile::Scope;
 use bridge_model::key::ClusterKey;
-use bridge_model::topology::{Kind, ObjectRef, Topology, VlanSet};
+use bridge_model::topology::{Binding, Kind, ObjectRef, RedundancyMode, Topology};
 use bridge_model::types::{IndividualMac, Name, VlanId};
+use failover::claims::{Claim, Received};
 use failover::gateway::{self, Host};
-use failover::probing::{Action, Counters, Event, Probe, Prober, Readings, Sighting};
+use failover::probing::{Action, Counters, Event, Probe, Prober, Sighting, Withdrawn};
 use fwd::counters::PortSnapshot;
 use wire::ethernet::Header;
 use wire::probe::Envelope;
@@ -48,8 +49,10 @@ pub(super) struct TrunkProbes {
     is_key_shared: bool,
     /// Time at which drop samples were last requested.
     sampled: Duration,
-    /// Receive counts of each trunk's missing VLANs in the previous round.
+    /// Receive counts of each trunk's suspect VLANs in the previous round.
     received: BTreeMap<Name, BTreeMap<VlanId, u64>>,
+    /// The claims that have arrived since the last tick, each with its trunk and VLAN.
+    claims: Vec<(Name, VlanId, Received)>,
 }
 
 impl TrunkProbes {
@@ -59,7 +62,15 @@ impl TrunkProbes {
         let prober = Prober::new(site.view.host.clone(), run);
         let (sampled, received) = (Duration::ZERO, BTreeMap::new());
         let key = ClusterKey::new(secret);
-        let mut probes = Self { shared, prober, key, is_key_shared: false, sampled, received };
+        let mut probes = Self {
+            shared,
+            prober,
+            key,
+            is_key_shared: false,
+            sampled,
+            received,
+            claims: Vec::new(),
+        };
         probes.configure(Duration::ZERO, Host { topology: &site.topology, view: &site.view });
         probes
     }
@@ -78,11 +89,23 @@ impl TrunkProbes {
 
     /// Processes a frame sent to the probe address. Returns false if it is not a trunk probe of this cluster.
     pub(super) fn handle_frame(&mut self, now: Duration, frame: &Opened<'_>) -> bool {
+        if let Some((trunk, vid)) = frame.arrival
+            && let Some(claim) = Claim::open(frame.body, Some(&self.key))
+            && claim.is_authentic
+        {
+            self.claims.push((trunk.clone(), vid, claim));
+        }
         let Some(probe) = Probe::open(frame.body, &self.key) else { return false };
         if let Some((trunk, _)) = frame.arrival.filter(|(_, vid)| *vid == probe.vid) {
             self.prober.handle(now, Event::Probe(trunk, probe));
         }
         true
+    }
+
+    pub(super) fn handle_bpdu(&mut self, now: Duration, binding: &Binding) {
+        if let Some(trunk) = self.shared.site().topology.trunk_on(binding) {
+            self.prober.handle(now, Event::Bpdu(&trunk.name));
+        }
     }
 
     fn tick(&mut self, now: Duration, keeper: &LeaseKeeper) -> Vec<Action> {
@@ -91,15 +114,19 @@ impl TrunkProbes {
                 self.prober.handle(now, Event::Report(report));
             }
         }
+        for (trunk, vid, received) in self.claims.drain(..) {
+            if keeper.with_gateway(|gateway| gateway.claims().is_current(&received)) {
+                self.prober.handle(now, Event::Claim(&trunk, vid, &received.claim));
+            }
+        }
         self.sample(now);
         if !self.prober.is_due(now) {
             return Vec::new();
         }
         let site = self.shared.site();
-        self.watch_missing_vlans(now, &site);
-        let (timing, covers) =
-            keeper.with_gateway(|gateway| (gateway.timing(), self.prober.covers(gateway)));
-        let readings = Readings { timing, counters: self.counters(&site), covers };
+        self.watch_suspect_vlans(now, &site);
+        let counters = self.counters(&site);
+        let readings = keeper.with_gateway(|gateway| self.prober.readings(gateway, counters));
         let actions = self.prober.handle(now, Event::Round(&readings));
         let conditions = self.prober.problems().into_iter().map(|(trunk, trouble)| {
             let object = ObjectRef::new(Kind::Trunk, trunk).to_string();
@@ -161,15 +188,13 @@ impl TrunkProbes {
         Some(Sighting { vid, is_physical_flood })
     }
 
-    /// Detects traffic in missing VLANs from their counters, since frames of a forwarded VLAN are not sampled.
-    fn watch_missing_vlans(&mut self, now: Duration, site: &SiteView) {
+    /// Detects traffic in suspect VLANs from their counters, since frames of a forwarded VLAN are not sampled.
+    fn watch_suspect_vlans(&mut self, now: Duration, site: &SiteView) {
         let before = std::mem::take(&mut self.received);
         for trunk in self.prober.trunks().cloned().collect::<Vec<_>>() {
-            let Some(block) = site.slots.find_trunk(&trunk) else { continue };
             let mut counts = BTreeMap::new();
-            for vid in self.prober.missing_vlans(&trunk).iter() {
-                let workers = self.shared.workers.iter();
-                let frames: u64 = workers.map(|one| one.counters.vid(block, vid).rx.frames).sum();
+            for vid in self.prober.suspect_vlans(&trunk).iter() {
+                let frames = self.frames_in(site, &trunk, [vid].into_iter());
                 let earlier = before.get(&trunk).and_then(|counts| counts.get(&vid));
                 if earlier.is_some_and(|earlier| *earlier != frames) {
                     let sighting = Sighting { vid, is_physical_flood: false };
@@ -181,18 +206,34 @@ impl TrunkProbes {
         }
     }
 
+    /// The number of frames that a trunk has accepted in these VLANs.
+    fn frames_in(&self, site: &SiteView, trunk: &Name, vids: impl Iterator<Item = VlanId>) -> u64 {
+        let Some(block) = site.slots.find_trunk(trunk) else { return 0 };
+        let workers = &self.shared.workers;
+        vids.flat_map(|vid| workers.iter().map(move |one| one.counters.vid(block, vid).rx.frames))
+            .sum()
+    }
+
     fn counters(&self, site: &SiteView) -> BTreeMap<Name, Counters> {
         let (counts, interfaces) = (self.shared.raw_counts(), self.shared.interfaces.all());
         let of_trunk = |name: &Name| {
             let port = counts.port(slot_of(site, name)?);
-            let links = links_here(site, site.topology.trunks.get(name)?);
+            let trunk = site.topology.trunks.get(name)?;
+            let gateway = site.topology.gateway_bridges.get(&trunk.gateway_bridge)?;
+            let links = links_here(site, trunk);
             let missed: u64 =
                 links.filter_map(|id| interfaces.get(id)).map(Interface::missed).sum();
             // An ARP or ND request that suppression answers counts as data, since the other trunks see it as a flood.
             let answered = port.consumed[PuntReason::NeighborSuppressed.index()];
             let no_data =
                 port.consumed.iter().sum::<u64>() - answered + dropped(&port, &NON_DATA_DROPS);
-            let data = port.rx.frames.wrapping_sub(no_data);
+            let data = if gateway.mode == RedundancyMode::StpTransparent {
+                // Relayed BPDUs count as neither consumed nor dropped, and come from ports that do not forward too.
+                self.frames_in(site, name, site.topology.linked_vids(&gateway.name).iter())
+                    + dropped(&port, &[DropReason::TrunkStandby])
+            } else {
+                port.rx.frames.wrapping_sub(no_data)
+            };
             Some((name.clone(), Counters { data, overruns: missed + dropped(&port, &OVERRUNS) }))
         };
         self.prober.trunks().filter_map(of_trunk).collect()
@@ -220,33 +261,27 @@ impl Control {
                     ));
                 }
                 Action::Report(host, report) => self.failover.keeper.report_trunk(&host, report),
-                Action::Withdrawn(trunks) => {
+                Action::Withdrawn(Withdrawn { trunks, vids }) => {
                     for trunk in trunks.difference(&self.view.withdrawn_trunks) {
                         tracing::error!(%trunk, "the switch port passes no frames: the trunk is withdrawn");
                     }
                     for trunk in self.view.withdrawn_trunks.difference(&trunks) {
                         tracing::info!(%trunk, "the trunk is no longer withdrawn");
                     }
-                    self.view.withdrawn_trunks = trunks;
+                    (self.view.withdrawn_trunks, self.view.withdrawn_vids) = (trunks, vids);
                     self.notify_links();
                     self.republish(&[]);
                 }
-                Action::Announce(gateway_bridge) => self.announce_forwarded(gateway_bridge),
+                Action::Faults(faults) => {
+                    self.execute(self.failover.keeper.handle(gateway::Event::TrunkFaults(faults)));
+                }
+                Action::Announce(vids) => {
+                    self.execute(self.failover.keeper.handle(gateway::Event::Rerouted(vids)));
+                }
             }
         }
         if !frames.is_empty() {
             self.protocol.probe(frames);
-        }
-    }
-
-    fn announce_forwarded(&mut self, gateway_bridge: Name) {
-        let site = self.shared.site();
-        let trunks = site.ports.iter().filter(|port| port.kind == Kind::Trunk);
-        let trunks = trunks.filter(|trunk| trunk.bridge == gateway_bridge);
-        let vids: VlanSet = trunks.flat_map(|trunk| trunk.forwarding.iter()).collect();
-        if !vids.is_empty() {
-            let event = gateway::Event::Rerouted([(gateway_bridge, vids)].into());
-            self.execute(self.failover.keeper.handle(event));
         }
     }
 }

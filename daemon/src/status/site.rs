@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use bridge_model::preflight::lint::{Findings, Line};
 use bridge_model::text::abridge;
-use bridge_model::topology::{ObjectRef, RedundancyMode};
+use bridge_model::topology::ObjectRef;
 use failover::spof::unmonitored_trunks;
 
 use crate::state::SiteView;
@@ -18,12 +18,7 @@ pub(super) fn unmonitored(site: &SiteView, list: &mut Vec<Condition>) {
             "a switch port that keeps its link up and passes nothing would go unnoticed on trunk {}",
             abridge(trunks, 3)
         );
-        let mode = site.topology.gateway_bridges.get(name).map(|gateway| gateway.mode);
-        let remedy = if mode == Some(RedundancyMode::Lease) {
-            format!("Turn on trunk probes: `sluice set {object} trunkProbes=true`.")
-        } else {
-            "Put the trunk on a LAG with LACP and without `fallback`, or give this host a second trunk.".to_owned()
-        };
+        let remedy = format!("Turn on trunk probes: `sluice set {object} trunkProbes=true`.");
         let condition = Condition::new(Reason::TrunkUnmonitored, object, message);
         list.push(Condition { remedy: Some(remedy), ..condition });
     }

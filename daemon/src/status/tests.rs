@@ -242,8 +242,7 @@ fn unlinked_native_vlan_remedy_suggests_a_vlan_link() {
 #[test]
 fn redundant_trunk_without_probes_is_only_a_note() {
     let pair = SITE
-        .replace("{name: gw-a}", "{name: gw-a}, {name: gw-b}")
-        .replace("trunks: [", "trunks: [{name: t2, gatewayBridge: gw, host: gw-b, interface: e}, ")
+        .replace("trunks: [", "trunks: [{name: t2, gatewayBridge: gw, host: gw-a, interface: e}, ")
         + "bridges: [{name: web}]\nvlanLinks: [{gatewayBridge: gw, vid: 10, bridge: web}]";
     let note = |site: &str| {
         let all = conditions(&host(site, &["eth1"]), Duration::ZERO);
@@ -253,7 +252,7 @@ fn redundant_trunk_without_probes_is_only_a_note() {
     let found = note(&pair).unwrap();
 
     assert_eq!(summary(std::slice::from_ref(&found)), []);
-    assert!(found.message.ends_with("on trunk t1"), "{}", found.message);
+    assert!(found.message.contains("on trunk t1"), "{}", found.message);
     assert!(found.remedy.unwrap().contains("`sluice set gatewayBridges/gw trunkProbes=true`"));
     assert_eq!(note(&pair.replace("{name: gw}", "{name: gw, trunkProbes: true}")), None);
 }

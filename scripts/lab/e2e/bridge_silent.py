@@ -2,15 +2,15 @@
 the other gateway, and no frame arrives twice. Without evidence nothing moves, and a missing VLAN is named."""
 
 import contextlib
-import functools
 import json
 import socket
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 
 from ..gateway import Gateway
 from ..netns import Lab, inside, wait_until
 from ..netns import run as command
 from ..parts import Part, Tier
+from ..port_filters import DROP_ALL, DROP_PROBES, FROM_TRUNK, TO_TRUNK, drop_vlan, dropping
 from ..report import Report
 from ..tally import Place, Tally, Way
 from .pair import DOWN, GATEWAYS, UP, VID, VNI, Pair
@@ -20,14 +20,6 @@ PART = Part(command="soak bridge", tier=Tier.LONG)
 REASONS = ("TRUNK_SILENT", "TRUNK_PROBES_LOST", "VLAN_MISSING")
 PATIENCE = 60.0  # seconds
 QUIET_VM = "02:00:00:00:99:01"
-
-# Classic BPF for the switch's ports. It returns 2 to drop a frame, and 0 to pass it.
-DROP_ALL = "1,6 0 0 2"
-# Loads the tag, masks the VID and compares it.
-DROP_VLAN = f"5,32 0 0 4294963244,84 0 0 4095,21 0 1 {VID},6 0 0 2,6 0 0 0"
-# Compares the first four bytes of the destination with 03:53:4c:50.
-DROP_PROBES = f"4,32 0 0 0,21 0 1 {0x03534c50},6 0 0 2,6 0 0 0"
-FROM_TRUNK, TO_TRUNK = "ingress", "egress"
 
 
 def run(report: Report) -> None:
@@ -49,18 +41,6 @@ def run(report: Report) -> None:
         whole(report, pair.streams)
     with Lab() as lab:
         _one_host(report, lab)
-
-
-@contextlib.contextmanager
-def _dropping(switch: str, port: str, program: str, ways: tuple[str, ...]) -> Iterator[None]:
-    tc = functools.partial(command, "tc", "-n", switch)
-    tc("qdisc", "add", "dev", port, "clsact")
-    for way in ways:
-        tc("filter", "add", "dev", port, way, "bpf", "direct-action", "bytecode", program)
-    try:
-        yield
-    finally:
-        tc("qdisc", "del", "dev", port, "clsact")
 
 
 def _conditions(pair: Pair) -> dict[tuple[str, str], str]:
@@ -85,7 +65,7 @@ def _silent(report: Report, pair: Pair, words: str, ways: tuple[str, ...]) -> No
 
     def cause() -> Callable[[], None]:
         fault = contextlib.ExitStack()
-        fault.enter_context(_dropping(pair.segment, name, DROP_ALL, ways))
+        fault.enter_context(dropping(pair.segment, name, DROP_ALL, ways))
         pair.gateways[name].wait_reason("TRUNK_SILENT", seconds=PATIENCE)
         wait_until(lambda: len(_conditions(pair)) == 1, PATIENCE, 0.2)
         seen.update(_conditions(pair))
@@ -104,7 +84,7 @@ def _undecided(report: Report, pair: Pair) -> None:
     """Only the probes are filtered, so both trunks go on receiving."""
     name = pair.forwarder()
     expected = {("TRUNK_PROBES_LOST", f"trunks/t-{gateway}") for gateway in GATEWAYS}
-    with _dropping(pair.segment, name, DROP_PROBES, (FROM_TRUNK, TO_TRUNK)):
+    with dropping(pair.segment, name, DROP_PROBES):
         is_told = wait_until(lambda: set(_conditions(pair)) == expected, PATIENCE, 0.2)
         report.check("the switch drops only the probes: both gateways say that they cannot tell why", is_told,
                      _conditions(pair))
@@ -117,7 +97,7 @@ def _missing_vlan(report: Report, pair: Pair) -> None:
     name = pair.forwarder()
     backup = _other(name)
     expected = {("VLAN_MISSING", f"trunks/t-{backup}"): f"the switch port of this trunk does not carry VLAN {VID}"}
-    with _dropping(pair.segment, backup, DROP_VLAN, (FROM_TRUNK, TO_TRUNK)):
+    with dropping(pair.segment, backup, drop_vlan(VID)):
         is_named = wait_until(lambda: _conditions(pair) == expected, PATIENCE, 0.2)
         report.check(f"the switch port of the backup lacks VLAN {VID}: status names the VLAN and the trunk",
                      is_named and pair.forwarder() == name, _conditions(pair))
@@ -157,7 +137,7 @@ def _one_host(report: Report, lab: Lab) -> None:
 
     wait_until(lambda: any(map(forwards_by, trunks)), PATIENCE, 0.2)
     first, second = trunks if forwards_by(trunks[0]) else trunks[::-1]
-    with _dropping(switch, first, DROP_ALL, (FROM_TRUNK, TO_TRUNK)):
+    with dropping(switch, first, DROP_ALL):
         report.check(f"the switch port of {first} passes nothing: traffic and the silent VM move to {second}",
                      wait_until(lambda: forwards_by(second), PATIENCE, 0.2) and gateway.wait_reason("TRUNK_SILENT")
                      and streams.wait_flow(1, PATIENCE, streams.mark()), gateway.reasons())

@@ -1,8 +1,9 @@
-"""Rules CL4 to CL6 of docs/design/claims.md: two gateways and a compute host, without a witness."""
+"""Rules CL4 to CL6 and CL8 of docs/design/claims.md: two gateways and a compute host, without a witness."""
 
 from ..netns import wait_until
+from ..port_filters import drop_vlan, dropping
 from .pair import GATEWAYS
-from .rack import HOLD_SECONDS, PATIENCE, Rack
+from .rack import HOLD_SECONDS, PATIENCE, VIDS, Rack
 
 VOTER, OTHER = GATEWAYS
 
@@ -12,14 +13,12 @@ def run(report):
     with Rack(report) as rack:
         rack.form(witness=False)
         _silent_underlay(rack)
+        _missing_vlan(rack)
         _handovers(rack)
         _silence(rack)
 
 
 def _silent_underlay(rack):
-    status = rack.status(VOTER)
-    rack.check("TRUNK_UNMONITORED is a note: the trunks have no probes",
-               [one["severity"] for one in status["conditions"] if one["reason"] == "TRUNK_UNMONITORED"] == ["SEVERITY_INFO"])
     rack.change(VOTER, "set", "tunnelZones/dc", "bfd=off")
     rack.change(VOTER, "wait", "--for=programmed")
     mend = rack.blackhole(OTHER)
@@ -29,6 +28,16 @@ def _silent_underlay(rack):
     rack.check("until a next hop answers", rack.gateways[OTHER].wait_reason("UNDERLAY_SILENT", there=False, seconds=PATIENCE))
     rack.change(VOTER, "apply", "-f", "-", text=rack.document())
     rack.change(VOTER, "wait", "--for=programmed")
+
+
+def _missing_vlan(rack):
+    expected = dict.fromkeys(VIDS, VOTER) | {"red": OTHER}
+    with dropping(rack.segment, VOTER, drop_vlan(VIDS["red"])):
+        rack.check(f"CL8: the switch port of {VOTER} loses a VLAN, which claims show without trunk probes",
+                   rack.gateways[VOTER].wait_reason("VLAN_MISSING", seconds=PATIENCE))
+        rack.check(f"{OTHER} takes that VLAN, and no other", rack.flows() and rack.forwarders() == expected)
+    rack.check("the condition ends after the repair",
+               rack.gateways[VOTER].wait_reason("VLAN_MISSING", there=False, seconds=PATIENCE))
 
 
 def _handovers(rack):

@@ -1,4 +1,4 @@
-//! Chooses the VIDs that this host withholds, requests and adopts (rules CL3 to CL7).
+//! Chooses the VIDs that this host withholds, requests and adopts (rules CL3 to CL8).
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -41,6 +41,10 @@ impl Segment {
         let wanted =
             if is_ready && self.is_informed { self.adoptable(context) } else { VlanSet::default() };
         self.adopted.add(&self.confirmed(context, &wanted));
+        if context.facts.has_lease {
+            self.relieved.add(&self.offered(context));
+        }
+        self.relieved = self.relieved.intersection(&self.adopted);
 
         let mut adopted = self.adopted_elsewhere(context);
         for vids in adopted.values_mut() {
@@ -58,7 +62,7 @@ impl Segment {
 
         let mut requested = wanted;
         if is_ready && !self.is_behind(context) {
-            requested.add(&self.entitled);
+            requested.add(&self.entitled.difference(&self.withdrawn_by(context, host)));
         }
         for peer in self.rivals(context).filter(|peer| peer.rank() > self.rank(context)) {
             requested = requested.difference(&peer.requested());
@@ -100,6 +104,20 @@ impl Segment {
         let siblings = self.layout.siblings.iter();
         let chosen = siblings.filter(|(host, _)| test(self.presence(context, host)));
         chosen.fold(VlanSet::default(), |all, (_, share)| all.union(&share.carried))
+    }
+
+    /// Returns the VIDs that `host` has withdrawn, because its switch port lacks them (rule CL8).
+    fn withdrawn_by(&self, context: &Context<'_>, host: &Name) -> VlanSet {
+        let fault = context.facts.trunk_faults.get(&(self.name.clone(), host.clone()));
+        fault.map(|fault| fault.withdrawn.clone()).unwrap_or_default()
+    }
+
+    /// Returns the VIDs that siblings have withdrawn, and that this host can forward only by adoption.
+    fn offered(&self, context: &Context<'_>) -> VlanSet {
+        let siblings = self.layout.siblings.keys();
+        let all = siblings
+            .fold(VlanSet::default(), |all, host| all.union(&self.withdrawn_by(context, host)));
+        all.difference(&self.entitled)
     }
 
     /// Returns the peers whose claims are still in force.
@@ -167,11 +185,15 @@ impl Segment {
         self.doubled = doubled;
     }
 
-    /// Returns the VIDs that this host stops forwarding in favour of another host (rules CL4, CL6 and CL7).
+    /// Returns the VIDs that this host stops forwarding in favour of another host (rules CL4 and CL6 to CL8).
     fn given_up(&self, context: &Context<'_>) -> VlanSet {
         let mut vids =
             if context.is_leaving { self.layout.shared.clone() } else { VlanSet::default() };
         let is_revertive = context.standing != Standing::Static || context.has_legacy_members;
+        let mut on_request = self.withdrawn_by(context, &context.site.host);
+        if is_revertive {
+            on_request.add(&self.adopted);
+        }
         let suspended = self.adopted.difference(&self.verdict.adopted_by(&context.site.host));
         for peer in
             self.peers.values().filter(|peer| peer.is_verified() && peer.is_live(context.now))
@@ -187,8 +209,8 @@ impl Segment {
                 && (peer.is_member() || self.layout.siblings.contains_key(&peer.claim.host));
             if is_superior || peer.is_member() && self.has_resigned {
                 vids.add(&peer.requested());
-            } else if peer.is_member() && is_revertive {
-                vids.add(&peer.requested().intersection(&self.adopted));
+            } else if peer.is_member() {
+                vids.add(&peer.requested().intersection(&on_request));
             }
         }
         vids
@@ -201,7 +223,16 @@ impl Segment {
             return;
         }
         let needless = self.entitled.difference(&self.leased_alone(context));
-        let unsafe_vids = self.carried_by(context, |presence| presence == Presence::Legacy);
+        let mut unsafe_vids = self.carried_by(context, |presence| presence == Presence::Legacy);
+        // A sibling with a lease reopens its VIDs when this host has been silent for the hold time.
+        let recently = context.now.saturating_sub(context.hold_time() / 2);
+        let hears_this_host = |host| self.runs_of(host).any(|run| run.has_seen(recently));
+        if context.standing != Standing::Static
+            && !context.facts.has_lease
+            && !self.layout.siblings.keys().all(hears_this_host)
+        {
+            unsafe_vids.add(&self.relieved);
+        }
         let carried = self.adopted.intersection(&self.layout.own.carried);
         self.adopted = carried.difference(&needless).difference(&unsafe_vids);
     }
@@ -215,13 +246,15 @@ impl Segment {
         vids.difference(&self.carried_by(context, |presence| presence != Presence::Absent))
     }
 
-    /// Returns the VIDs that this host should adopt (rules CL4 and CL5).
+    /// Returns the VIDs that this host should adopt (rules CL4, CL5 and CL8).
     fn adoptable(&mut self, context: &Context<'_>) -> VlanSet {
-        let mut taken = self.adopted.clone();
+        let mut taken = self.adopted.union(&self.withdrawn_by(context, &context.site.host));
         for peer in self.rivals(context) {
-            let gives_up = peer.is_member() && peer.claim.flags.has_resigned;
-            if !(gives_up && peer.is_live(context.now)) {
+            if !(peer.is_member() && peer.is_live(context.now)) {
                 taken.add(&peer.claimed());
+            } else if !peer.claim.flags.has_resigned {
+                taken
+                    .add(&peer.claimed().difference(&self.withdrawn_by(context, &peer.claim.host)));
             }
         }
         let cannot_confirm = |presence| matches!(presence, Presence::Unknown | Presence::Legacy);
@@ -230,7 +263,8 @@ impl Segment {
         if context.standing == Standing::Static && !self.is_behind(context) {
             let siblings = self.layout.siblings.iter();
             let out = siblings.filter(|(host, _)| self.presence(context, host) != Presence::Ready);
-            let elected = out.fold(VlanSet::default(), |all, (_, share)| all.union(&share.elected));
+            let elected =
+                out.fold(self.offered(context), |all, (_, share)| all.union(&share.elected));
             return self.won_among_ready(context, vacant.intersection(&elected));
         }
         vacant = vacant.difference(&self.forwarded.vids);
@@ -238,7 +272,12 @@ impl Segment {
         let wait = context.timing.vacancy();
         let is_overdue = self.vacant_since.is_some_and(|since| context.now >= since + wait);
         let alone = self.leased_alone(context).difference(&taken);
-        if is_overdue { self.won_among_ready(context, vacant).union(&alone) } else { alone }
+        let due = match (is_overdue, context.facts.has_lease) {
+            (true, _) => vacant,
+            (false, true) => vacant.intersection(&self.offered(context)),
+            (false, false) => return alone,
+        };
+        self.won_among_ready(context, due).union(&alone)
     }
 
     /// Keeps the `vids` that this host wins by rendezvous hashing among the ready hosts, so that two hosts seldom
@@ -246,10 +285,14 @@ impl Segment {
     fn won_among_ready(&self, context: &Context<'_>, mut vids: VlanSet) -> VlanSet {
         let host = &context.site.host;
         let siblings = self.layout.siblings.iter().filter(|_| !context.is_alone);
-        let ready: Vec<_> =
-            siblings.filter(|(host, _)| self.presence(context, host) == Presence::Ready).collect();
+        let ready: Vec<_> = siblings
+            .filter(|(host, _)| self.presence(context, host) == Presence::Ready)
+            .map(|(host, share)| {
+                (host, share.carried.difference(&self.withdrawn_by(context, host)))
+            })
+            .collect();
         vids.retain(|vid| {
-            let others = ready.iter().filter(|(_, share)| share.carried.contains(vid));
+            let others = ready.iter().filter(|(_, usable)| usable.contains(vid));
             election::forwarder(vid, others.map(|(host, _)| *host).chain([host])) == Some(host)
         });
         vids

@@ -25,7 +25,9 @@ pub use self::findings::{Cause, Conflict};
 pub use self::format::{Claim, Flags, Overlay, Received, Run, Standing};
 use self::segment::Segment;
 use self::site::{Layout, Site};
+pub(crate) use self::transmit::ROUNDS;
 use crate::gateway::Host;
+use crate::probing::Faults;
 use crate::{Timing, Vids};
 
 /// The path on which a claim arrived.
@@ -82,6 +84,7 @@ pub(crate) struct Facts {
     /// The assignment is the last one, and the static election is about to resume.
     pub(crate) are_leases_ending: bool,
     pub(crate) unusable: BTreeSet<Name>,
+    pub(crate) trunk_faults: Faults,
     /// This host gets answers on its underlay.
     pub(crate) has_underlay: bool,
     /// This host has found its underlay silent while that of a sibling answered.
@@ -332,6 +335,23 @@ impl Claims {
     pub fn is_ready(&self, host: &Name, segment: &Name) -> bool {
         let mut runs = self.segments.get(segment).into_iter().flat_map(|one| one.runs_of(host));
         runs.any(|run| run.is_member() && run.is_live(self.stamp) && !run.claim.flags.has_resigned)
+    }
+
+    /// Whether a claim is a member's, and recent enough that no end host has replayed it.
+    pub fn is_current(&self, Received { claim, is_authentic }: &Received) -> bool {
+        let mut known =
+            self.segments.values().filter_map(|one| one.peers.get(&(claim.run, claim.segment)));
+        *is_authentic
+            && known.any(|peer| {
+                peer.is_member()
+                    && peer.is_live(self.stamp)
+                    && claim.stamp + peer.claim.hold_time > peer.claim.stamp
+            })
+    }
+
+    /// Since when the underlay of a running sibling has passed nothing.
+    pub(crate) fn underlay_lost(&self, segment: &Name, host: &Name) -> Option<Duration> {
+        self.segments.get(segment)?.runs_of(host).max_by_key(|run| run.last_heard)?.underlay_lost()
     }
 
     /// Returns the newest claims of this cluster's live gateways, on the segments where this host has a trunk.

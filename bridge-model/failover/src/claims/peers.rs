@@ -4,15 +4,17 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use bridge_model::topology::VlanSet;
-use bridge_model::types::Name;
+use bridge_model::types::{Name, VlanId};
 
 use super::segment::Segment;
-use super::{Claim, Conflict, Context, Received, Run, Source, Standing};
+use super::{Claim, Conflict, Context, ROUNDS, Received, Run, Source, Standing};
 
 /// Maximum number of peers per segment and trust level, because an end host can forge any number of them.
 const MAX_PEERS: usize = 32;
 /// Lifetime of an expiring claim, in hold times. Some gateways send only one claim per hold time.
 const EXPIRY: u32 = 3;
+/// For how long after a next hop's last answer a gateway claims to have an underlay.
+const ANSWER_LIFETIME: Duration = Duration::from_millis(2500);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Trust {
@@ -36,6 +38,10 @@ pub(super) struct Peer {
     /// When an unverifiable claim of this peer last arrived. A gateway of another cluster sends only such claims on
     /// the trunk.
     pub(super) last_heard_unverified: Option<Duration>,
+    /// For a member: the VLAN in which it was last heard.
+    pub(super) heard_in: Option<VlanId>,
+    /// A time until which the peer's underlay passed frames both ways.
+    underlay_passed: Option<Duration>,
     /// When a claim last showed that the peer is on this segment.
     seen_on_segment: Duration,
     /// The newest time stamp of this host that the peer has echoed.
@@ -57,6 +63,8 @@ impl Peer {
             trust,
             last_heard: now,
             last_heard_unverified: None,
+            heard_in: None,
+            underlay_passed: None,
             seen_on_segment: now,
             echo: None,
             is_same_site: false,
@@ -64,6 +72,25 @@ impl Peer {
             won: VlanSet::default(),
             conflict: None,
         }
+    }
+
+    /// Records the path of a member's newest claim, before that replaces `self.claim`.
+    fn record_path(&mut self, now: Duration, source: &Source, claim: &Claim) {
+        match source {
+            Source::Trunk(_, vid) => self.heard_in = Some(*vid),
+            Source::Underlay(_) if claim.flags.has_underlay => self.underlay_passed = Some(now),
+            Source::Underlay(_) | Source::Management => {}
+        }
+        if self.claim.flags.has_underlay && !claim.flags.has_underlay {
+            self.underlay_passed =
+                self.underlay_passed.min(Some(now.saturating_sub(ANSWER_LIFETIME)));
+        }
+    }
+
+    /// Since when the peer's underlay has passed nothing, if its claims have gone on for more than a round since.
+    pub(super) fn underlay_lost(&self) -> Option<Duration> {
+        let round = self.claim.hold_time / ROUNDS.into();
+        self.underlay_passed.filter(|passed| self.last_heard > *passed + round * 3 / 2)
     }
 
     pub(super) fn is_verified(&self) -> bool {
@@ -188,6 +215,9 @@ impl Segment {
         }
         if (peer.trust, trust) == (Trust::OtherCluster, Trust::Unverified) {
             peer.last_heard_unverified = Some(now);
+        }
+        if trust == Trust::Member && claim.stamp >= peer.claim.stamp {
+            peer.record_path(now, source, claim);
         }
         let is_newer = match (trust > Trust::Unverified, peer.is_verified()) {
             (true, false) => true,

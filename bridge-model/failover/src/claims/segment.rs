@@ -49,6 +49,8 @@ pub(super) struct Segment {
     elected_before: VlanSet,
     pub(super) entitled: VlanSet,
     pub(super) adopted: VlanSet,
+    /// The adopted VIDs that a sibling had withdrawn while this host held a lease (rule CL8).
+    pub(super) relieved: VlanSet,
     pub(super) requested: Tracked,
     pub(super) forwarded: Tracked,
     /// Since when some shared VIDs have been without a forwarder while waiting for a lease.
@@ -96,6 +98,7 @@ impl Segment {
             elected_before: VlanSet::default(),
             entitled: VlanSet::default(),
             adopted: VlanSet::default(),
+            relieved: VlanSet::default(),
             requested: Tracked::default(),
             forwarded: Tracked::default(),
             vacant_since: None,

@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use bridge_model::topology::VlanSet;
-use bridge_model::types::VlanId;
+use bridge_model::types::{Name, VlanId};
 
 use super::format::MAX_ECHOES;
 use super::segment::Segment;
+use super::site::name_digest;
 use super::{Claim, Context, Destination, Flags, Outgoing, Overlay, Run};
 
 /// Number of claim rounds per hold time.
-const ROUNDS: u8 = 5;
+pub(crate) const ROUNDS: u8 = 5;
 /// Number of VLANs on which each round sends a claim, cycling through all VLANs. The first value is the normal one; the
 /// second applies while listening, or while a gateway of another site is present.
 const LAP_STEPS: (usize, usize) = (1, 16);
@@ -82,6 +83,11 @@ impl Transmitter {
 }
 
 impl Claim {
+    /// Whether this copy of the claim was sent into a trunk of `segment`, in this VLAN.
+    pub(crate) fn was_sent_in(&self, segment: &Name, vid: VlanId) -> bool {
+        self.segment == name_digest(segment) && self.overlay.vid == Some(vid)
+    }
+
     /// Whether two claims of one run are equal, ignoring the fields that change with every claim.
     pub(super) fn has_same_state(&self, other: &Self) -> bool {
         let flags = |claim: &Self| Flags { is_for_sibling: false, ..claim.flags };
@@ -174,6 +180,8 @@ impl Segment {
         let steps = if is_searching { LAP_STEPS.1 } else { LAP_STEPS.0 };
         let mut vids = transmitter.advance_lap(&layout.own.carried, steps);
         vids.extend(transmitter.preferred.filter(|_| !is_alone));
+        // Continuity checks expect each member to get a claim in every round.
+        vids.extend(peers.values().filter_map(|peer| peer.heard_in));
         vids
     }
 

@@ -46,6 +46,7 @@ impl Gateway {
             has_lease: self.has_arbiters() && self.overview.lease.is_some() && age < recent,
             are_leases_ending: self.static_from.is_some(),
             unusable: self.uplink.unusable.clone(),
+            trunk_faults: self.trunk_faults.clone(),
             has_underlay: self.uplink.reach == Reach::Answered,
             is_underlay_silent: self.is_underlay_silent(),
             heartbeating: heard.filter_map(|(member, _)| self.hosts.get(member)).cloned().collect(),

@@ -27,6 +27,7 @@ use bridge_model::types::{Epoch, Name};
 use crate::claims::{Claims, Outgoing, Received, Run, Setting, Source};
 use crate::lease::{Readiness, Succession};
 use crate::member::{Order, Overview, Report};
+use crate::probing::Faults;
 use crate::switchover::Unforwarded;
 use crate::{Timing, Vids};
 
@@ -86,6 +87,8 @@ pub enum Event<'a> {
     /// The newest tables forward these VIDs on a different trunk, or on one whose frames did not reach the switch
     /// before.
     Rerouted(Vids),
+    /// The continuity checks find these faults now.
+    TrunkFaults(Faults),
     /// The control thread checks whether announcements are due.
     Announce,
     /// The last announcement round sent this many frames.
@@ -166,6 +169,8 @@ pub struct Gateway {
     overview: Arc<Overview>,
     overview_at: Duration,
     claims: Claims,
+    trunk_faults: Faults,
+    trunk_faults_at: Duration,
     /// When each of this host's leases ends.
     lease_ends: BTreeMap<LeaseId, Duration>,
     /// All deadlines had expired when the current generation arrived, so other hosts may have fenced this one.
@@ -219,6 +224,8 @@ impl Gateway {
             overview: Arc::default(),
             overview_at: now,
             claims: Claims::new(now, run, host),
+            trunk_faults: Faults::new(),
+            trunk_faults_at: now,
             lease_ends: BTreeMap::new(),
             had_lost_leases: false,
             rows: BTreeMap::new(),
@@ -308,6 +315,10 @@ impl Gateway {
             }
             Event::TunnelUp(vids) => self.announce_moved(now, &Vids::new(), &vids),
             Event::Rerouted(vids) => self.note_closed(&vids),
+            Event::TrunkFaults(faults) => {
+                (self.trunk_faults, self.trunk_faults_at) = (faults, now);
+                self.claims.invalidate();
+            }
             Event::Announce => self.announce(now),
             Event::Announced(frames) => self.allow_for_sending(frames),
             Event::NotForwarded(frames) => self.send_digests(&frames),

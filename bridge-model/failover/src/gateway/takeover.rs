@@ -1,5 +1,5 @@
-//! Measures the gap of a takeover: from when the old forwarder was last heard until this host's workers forward the
-//! VID.
+//! Measures the gap of a takeover: from the last evidence that the old forwarder passed frames until this host's workers
+//! forward the VID.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ pub struct Takeover {
     pub from: Name,
     /// True for a fail-over, false for a switchover.
     pub had_failed: bool,
-    /// Upper bound on the time for which the VIDs had no forwarder.
+    /// Upper bound on the time for which the VIDs passed no frames.
     pub gap: Duration,
 }
 
@@ -42,6 +42,13 @@ impl Gateway {
         succession: Succession,
     ) {
         self.successions.insert(group, (succession, now.saturating_sub(succession.silence)));
+    }
+
+    /// Since when the trunk or the underlay of `host` has passed nothing, although the host kept its lease.
+    fn frames_lost_since(&self, gateway: &Name, host: &Name) -> Option<Duration> {
+        let fault = self.trunk_faults.get(&(gateway.clone(), host.clone()));
+        let trunk = fault.and_then(|fault| self.trunk_faults_at.checked_sub(fault.silence?));
+        trunk.into_iter().chain(self.claims.underlay_lost(gateway, host)).min()
     }
 
     /// Records the takeovers that are complete once every worker runs tables with these leases.
@@ -69,7 +76,9 @@ impl Gateway {
                 let Some((_, &(succession, last_sign))) = newest else { continue };
                 self.successions.retain(|key, (one, _)| !is_its(key, one));
                 let Some(from) = self.all_hosts.get(&succession.from).cloned() else { continue };
-                let (had_failed, gap) = (succession.had_failed, now.saturating_sub(last_sign));
+                let had_failed = succession.had_failed;
+                let lost = self.frames_lost_since(gateway, &from).filter(|_| had_failed);
+                let gap = now.saturating_sub(lost.map_or(last_sign, |lost| lost.min(last_sign)));
                 let takeover = Takeover { gateway: gateway.clone(), vids, from, had_failed, gap };
                 self.actions.push(Action::TookOver(Box::new(takeover)));
             }

@@ -12,7 +12,8 @@ pub struct Continuity {
     pub missing: VlanSet,
     /// The switch port passes nothing, in one direction or both.
     pub silent: VlanSet,
-    /// Spanning tree keeps the switch port from forwarding. This is no fault while another trunk of the host passes.
+    /// Spanning tree forwards on none of the host's trunks. In its mode they count as one, so a blocked trunk beside
+    /// an open one has the continuity of that.
     pub blocked: VlanSet,
     /// Frames are lost between this trunk and another, and nothing shows which is at fault.
     pub doubtful: VlanSet,

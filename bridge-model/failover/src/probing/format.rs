@@ -19,8 +19,8 @@
 //! | 8, 8 | the sender's run and round |
 //! | 8, 8 | run and round of the receiver's last report |
 //! | 1 | [`Hearing`]: 0 unsure, 1 yes, 2 no |
-//! | 1 | flags: 1 receives, 2 sees floods, 4 withdrawn |
-//! | 0 or 512 | a bit for each VID that the receiver's switch port lacks, least significant first |
+//! | 1 | flags: 1 receives, 2 sees floods, 4 withdrawn, 8 reads both bitmaps, 16 the signals are claims |
+//! | 0, 512 or 1024 | [`VlanReport`]: a bit for each VID, least significant first, in up to two bitmaps. Set in the first: lacking; in the second: unheard; in both: withdrawn |
 //! | 16 | HMAC-SHA256 over all before it, first half |
 
 use bridge_model::compile::NameHash;
@@ -29,19 +29,23 @@ use bridge_model::topology::VlanSet;
 use bridge_model::types::VlanId;
 use wire::bytes::array;
 
+use super::Signal;
+
 const PROBE_HEAD: [u8; 5] = *b"SLTP\x01";
 const PROBE_LEN: usize = 35;
 const REPORT_HEAD: [u8; 5] = *b"SLTR\x01";
 const REPORT_LEN: usize = 55;
 const BITMAP_LEN: usize = 512;
 const _: () = assert!(
-    REPORT_LEN + BITMAP_LEN + TAG_LEN <= crate::heartbeat::MAX_LEN,
+    REPORT_LEN + 2 * BITMAP_LEN + TAG_LEN <= crate::heartbeat::MAX_LEN,
     "it is read into the buffer of a heartbeat"
 );
 
 const RECEIVES: u8 = 1;
 const SEES_FLOODS: u8 = 2;
 const WITHDRAWN: u8 = 4;
+const BOTH_BITMAPS: u8 = 8;
+const BY_CLAIMS: u8 = 16;
 
 /// Identifies the round in which a message was sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -99,12 +103,62 @@ pub struct Report {
     pub stamp: Stamp,
     /// The stamp of the receiver's last report, so that a late or replayed report is ignored.
     pub echo: Stamp,
+    /// The frames that the sender sends and expects in the VLANs.
+    pub signal: Signal,
     /// The sender's observations of the path.
     pub evidence: Evidence,
     /// Whether the sending trunk is withdrawn, and so cannot take over any VLAN.
     pub is_withdrawn: bool,
-    /// VLANs in which the sending trunk receives other frames, but no probes from the receiving trunk.
+    /// False for release 0.3.0 and earlier, which discard a report with unheard or withdrawn VLANs.
+    pub reads_both_bitmaps: bool,
+    /// The sender's observations of single VLANs.
+    pub vlans: VlanReport,
+}
+
+/// The VLANs in which a path does not work. The sets are disjoint.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct VlanReport {
+    /// The receiver's signals do not arrive, and nothing shows why.
+    pub unheard: VlanSet,
+    /// Other frames show that the receiver's switch port lacks these.
     pub lacking: VlanSet,
+    /// The sender has withdrawn these, and hands them over on request.
+    pub withdrawn: VlanSet,
+}
+
+impl VlanReport {
+    /// The VLANs in which the receiver may be at fault.
+    pub(super) fn lost(&self) -> VlanSet {
+        self.unheard.union(&self.lacking)
+    }
+
+    fn write(&self, bytes: &mut Vec<u8>) {
+        let sets = [&self.lacking, &self.unheard].map(|vids| vids.union(&self.withdrawn));
+        let count = sets.iter().rposition(|vids| !vids.is_empty()).map_or(0, |last| last + 1);
+        for vids in &sets[..count] {
+            let mut bitmap = [0; BITMAP_LEN];
+            for (byte, bit) in vids.iter().map(bit_position) {
+                bitmap[byte] |= bit;
+            }
+            bytes.extend(bitmap);
+        }
+    }
+
+    fn read(bytes: &[u8]) -> Option<Self> {
+        let (bitmaps @ ([] | [_] | [_, _]), []) = bytes.as_chunks::<BITMAP_LEN>() else {
+            return None;
+        };
+        let vids = |bitmap: &[u8; BITMAP_LEN]| -> VlanSet {
+            let is_set = |(byte, bit): (usize, u8)| bitmap[byte] & bit != 0;
+            VlanId::all().filter(|vid| is_set(bit_position(*vid))).collect()
+        };
+        let [first, second] = [0, 1].map(|at| bitmaps.get(at).map(vids).unwrap_or_default());
+        Some(Self {
+            unheard: second.difference(&first),
+            lacking: first.difference(&second),
+            withdrawn: first.intersection(&second),
+        })
+    }
 }
 
 impl Probe {
@@ -145,31 +199,18 @@ impl Report {
         bytes.push(
             flag(evidence.receives, RECEIVES)
                 | flag(evidence.sees_floods, SEES_FLOODS)
-                | flag(self.is_withdrawn, WITHDRAWN),
+                | flag(self.is_withdrawn, WITHDRAWN)
+                | flag(self.reads_both_bitmaps, BOTH_BITMAPS)
+                | flag(self.signal == Signal::Claims, BY_CLAIMS),
         );
-        if !self.lacking.is_empty() {
-            let mut bitmap = [0; BITMAP_LEN];
-            for (byte, bit) in self.lacking.iter().map(bit_position) {
-                bitmap[byte] |= bit;
-            }
-            bytes.extend(bitmap);
-        }
+        self.vlans.write(&mut bytes);
         bytes.extend(key.tag(&bytes));
         bytes
     }
 
     /// Parses a datagram's payload. Returns `None` unless it is a report of this cluster.
     pub fn open(bytes: &[u8], key: &ClusterKey) -> Option<Self> {
-        let (body, bitmap) = verified(bytes, REPORT_HEAD, key)?.split_at_checked(REPORT_LEN)?;
-        let is_set = |vid: &VlanId| {
-            let (byte, bit) = bit_position(*vid);
-            bitmap[byte] & bit != 0
-        };
-        let lacking = match bitmap.len() {
-            0 => VlanSet::default(),
-            BITMAP_LEN => VlanId::all().filter(is_set).collect(),
-            _ => return None,
-        };
+        let (body, bitmaps) = verified(bytes, REPORT_HEAD, key)?.split_at_checked(REPORT_LEN)?;
         let [hearing, flags] = array(body, 53)?;
         let evidence = Evidence {
             hearing: *[Hearing::Unsure, Hearing::Yes, Hearing::No].get(usize::from(hearing))?,
@@ -181,9 +222,11 @@ impl Report {
             to: NameHash(word(body, 13)?),
             stamp: stamp(body, 21)?,
             echo: stamp(body, 37)?,
+            signal: if flags & BY_CLAIMS == 0 { Signal::Probes } else { Signal::Claims },
             evidence,
             is_withdrawn: flags & WITHDRAWN != 0,
-            lacking,
+            reads_both_bitmaps: flags & BOTH_BITMAPS != 0,
+            vlans: VlanReport::read(bitmaps)?,
         })
     }
 }
@@ -238,11 +281,12 @@ mod tests {
         let [first, last] = [1, 4094].map(|vid| VlanId::new(vid).unwrap());
         let (stamp, echo) = (Stamp { run: 3, round: 4 }, Stamp { run: 5, round: 6 });
         check(Probe { trunk: NameHash(1), stamp, lap: 7, vid: last }, Probe::seal, Probe::open);
-        for (hearing, receives, lacking) in [
-            (Hearing::Unsure, false, vec![]),
-            (Hearing::Yes, false, vec![first, last]),
-            (Hearing::No, true, vec![]),
+        for (hearing, receives, sets) in [
+            (Hearing::Unsure, false, [vec![], vec![], vec![]]),
+            (Hearing::Yes, false, [vec![], vec![first, last], vec![]]),
+            (Hearing::No, true, [vec![first], vec![], vec![last]]),
         ] {
+            let [unheard, lacking, withdrawn] = sets.map(VlanSet::from_iter);
             let report = Report {
                 from: NameHash(1),
                 to: NameHash(2),
@@ -250,7 +294,9 @@ mod tests {
                 echo,
                 evidence: Evidence { hearing, receives, sees_floods: !receives },
                 is_withdrawn: hearing == Hearing::Unsure,
-                lacking: lacking.into_iter().collect(),
+                reads_both_bitmaps: receives,
+                signal: if receives { Signal::Claims } else { Signal::Probes },
+                vlans: VlanReport { unheard, lacking, withdrawn },
             };
             check(report, Report::seal, Report::open);
         }

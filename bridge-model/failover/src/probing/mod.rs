@@ -1,20 +1,24 @@
-//! Trunk probes: finds a trunk whose link is up while the switch passes nothing (redundancy rule 8).
+//! Continuity checks: finds the trunks and VLANs that pass no frames although the link is up (redundancy rule 8).
 //!
-//! In every *round* each trunk sends [`Probe`]s through the physical network, and a [`Report`] to each other trunk of
-//! its gateway bridge over the heartbeat path. If the report arrives and the probes do not, the path is broken. The
-//! other traffic that the two trunks receive shows which end is at fault.
+//! An *endpoint* is a trunk or, in mode `stp-transparent`, all trunks of a host. In every *round* it sends a [`Signal`]
+//! through the physical network, and a [`Report`] to each other endpoint of its gateway bridge over the heartbeat path.
+//! If the report arrives and the signal does not, the path is broken. The other traffic that the two receive shows which
+//! end is at fault.
 //!
-//! The prober can only *withdraw* a trunk of its own host, which then counts as having no carrier. Leases move the
-//! VLANs, so even a wrong verdict cannot cause two forwarders.
+//! The prober can only *withdraw* an endpoint of its own host, or some of its VLANs. Leases and claims move them, so
+//! even a wrong finding cannot cause two forwarders.
 //!
 //! Silence is counted in rounds, not in time, so a stalled host causes no false verdict at either end.
 
 mod continuity;
+mod endpoint;
 mod format;
+mod hold_down;
+mod hosts;
 mod path;
 mod problem;
 mod site;
-mod trunk;
+mod sweep;
 mod vlans;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,13 +28,34 @@ use bridge_model::compile::NameHash;
 use bridge_model::topology::VlanSet;
 use bridge_model::types::{Name, VlanId};
 
-use crate::Timing;
 use crate::gateway::{Cover, Gateway, Host};
+use crate::{Timing, Vids, claims};
 
 pub use continuity::Continuity;
-pub use format::{Evidence, Hearing, Probe, Report, Stamp};
+use endpoint::Endpoint;
+pub use format::{Evidence, Hearing, Probe, Report, Stamp, VlanReport};
+pub use hosts::{Faults, HostFault};
 pub use problem::{Direction, Fault, Outcome, Problem};
-use trunk::Trunk;
+pub(crate) use site::is_checked;
+
+/// The frames by which endpoints test the physical network.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Signal {
+    /// The claims that gateways send into their trunks anyway.
+    Claims,
+    /// [`Probe`]s, with `trunkProbes`. They are more frequent, and name their trunk.
+    Probes,
+}
+
+impl Signal {
+    /// The time between two rounds.
+    pub fn round(self, timing: &Timing) -> Duration {
+        match self {
+            Self::Claims => timing.claim_hold() / claims::ROUNDS.into(),
+            Self::Probes => timing.probe_round(),
+        }
+    }
+}
 
 /// An input to the [`Prober`].
 #[derive(Debug)]
@@ -39,6 +64,10 @@ pub enum Event<'a> {
     Configured(Host<'a>),
     /// An authentic probe has arrived on this trunk, in the VLAN in which it was sent.
     Probe(&'a Name, Probe),
+    /// A [current](claims::Claims::is_current) claim has arrived on this trunk, in this VLAN.
+    Claim(&'a Name, VlanId, &'a claims::Claim),
+    /// A BPDU has arrived on this trunk.
+    Bpdu(&'a Name),
     /// An authentic report has arrived.
     Report(Report),
     /// A trunk has received a data frame. Sampled frames are enough, and they are needed only while the prober [is
@@ -61,11 +90,11 @@ pub struct Sighting {
 /// The inputs that the caller collects for a round.
 #[derive(Debug, Default)]
 pub struct Readings {
-    /// The timers of the current assignment.
+    /// The timers of the site.
     pub timing: Timing,
     /// The counters of each trunk of this host.
     pub counters: BTreeMap<Name, Counters>,
-    /// Whether each peer trunk could take over this host's VLANs, as returned by [`Prober::covers`].
+    /// Whether each peer trunk could take over this host's VLANs.
     pub covers: BTreeMap<Name, Cover>,
 }
 
@@ -86,33 +115,53 @@ pub enum Action {
     Probe(Name, Probe),
     /// Send a report to this host.
     Report(Name, Report),
-    /// Compile tables with these [withdrawn trunks](bridge_model::compile::HostView::withdrawn_trunks).
-    Withdrawn(BTreeSet<Name>),
-    /// Notify the gateway that this host's VLANs of this gateway bridge are
-    /// [rerouted](crate::gateway::Event::Rerouted).
-    Announce(Name),
+    /// Compile tables with these withdrawals.
+    Withdrawn(Withdrawn),
+    /// [Tell the gateway](crate::gateway::Event::TrunkFaults) of these faults.
+    Faults(Faults),
+    /// Notify the gateway that these VLANs are [rerouted](crate::gateway::Event::Rerouted).
+    Announce(Vids),
 }
 
-/// State machine that probes this host's trunks and withdraws those that pass no traffic.
+/// The withdrawals of this host, for its [view](bridge_model::compile::HostView).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Withdrawn {
+    pub trunks: BTreeSet<Name>,
+    /// Single VLANs, by trunk.
+    pub vids: BTreeMap<Name, VlanSet>,
+}
+
+/// The rounds of the endpoints with one kind of signal.
+#[derive(Clone, Copy, Debug)]
+struct Rounds {
+    stamp: Stamp,
+    next: Duration,
+}
+
+/// State machine that checks this host's trunks and withdraws what passes no traffic.
 #[derive(Debug)]
 pub struct Prober {
     host: Name,
-    stamp: Stamp,
-    next_round: Duration,
-    trunks: BTreeMap<Name, Trunk>,
-    /// The withdrawn trunks that were last reported to the caller.
-    withdrawn: BTreeSet<Name>,
+    /// Indexed by [`Signal`].
+    rounds: [Rounds; 2],
+    endpoints: Vec<Endpoint>,
+    /// The withdrawals and faults that were last reported to the caller.
+    withdrawn: Withdrawn,
+    faults: Faults,
 }
 
 impl Prober {
     /// Creates the prober of `host`. `run` must differ from start to start.
     pub fn new(host: Name, run: u64) -> Self {
+        // The two counts of rounds differ, so a change of signal must look like a restart.
+        let rounds =
+            [!run, run].map(|run| Rounds { stamp: Stamp { run, round: 0 }, next: Duration::ZERO });
         Self {
             host,
-            stamp: Stamp { run, round: 0 },
-            next_round: Duration::ZERO,
-            trunks: BTreeMap::new(),
-            withdrawn: BTreeSet::new(),
+            rounds,
+            endpoints: Vec::new(),
+            withdrawn: Withdrawn::default(),
+            faults: Faults::new(),
         }
     }
 
@@ -120,97 +169,118 @@ impl Prober {
     pub fn handle(&mut self, now: Duration, event: Event<'_>) -> Vec<Action> {
         match event {
             Event::Configured(host) => self.configure(host),
-            Event::Probe(trunk, probe) => {
-                if let Some(trunk) = self.trunks.get_mut(trunk) {
-                    trunk.record_probe(now, &probe);
+            Event::Probe(trunk, probe) => self.on(trunk, |one| one.record_probe(now, &probe)),
+            Event::Claim(trunk, vid, claim) => self.on(trunk, |one| {
+                if claim.was_sent_in(&one.plan.gateway_bridge, vid) {
+                    one.record_claim(now, &claim.host, vid);
                 }
-            }
+            }),
+            Event::Bpdu(trunk) => self.on(trunk, |one| one.record_bpdu(now)),
             Event::Report(report) => self.record_report(report),
-            Event::Frame(trunk, sighting) => {
-                if let Some(trunk) = self.trunks.get_mut(trunk) {
-                    trunk.record_frame(now, sighting);
-                }
-            }
+            Event::Frame(trunk, sighting) => self.on(trunk, |one| one.record_frame(now, sighting)),
             Event::Round(readings) => return self.round(now, readings),
         }
         Vec::new()
     }
 
-    /// Whether [`Event::Round`] is due. Always false on a host without trunk probes.
+    /// Whether [`Event::Round`] is due.
     pub fn is_due(&self, now: Duration) -> bool {
-        now >= self.next_round && !(self.trunks.is_empty() && self.withdrawn.is_empty())
+        if self.endpoints.is_empty() {
+            return self.withdrawn != Withdrawn::default() || !self.faults.is_empty();
+        }
+        self.endpoints.iter().any(|one| now >= self.rounds[one.plan.signal as usize].next)
     }
 
-    /// The trunks of this host that probe.
+    /// The trunks of this host that are checked.
     pub fn trunks(&self) -> impl Iterator<Item = &Name> {
-        self.trunks.keys()
+        self.endpoints.iter().flat_map(Endpoint::trunks)
     }
 
     /// Whether an [`Event::Frame`] on this trunk could help to locate a fault.
     pub fn is_in_doubt(&self, trunk: &Name) -> bool {
-        self.trunks.get(trunk).is_some_and(Trunk::is_in_doubt)
+        self.position(trunk).is_some_and(|at| self.endpoints[at].is_in_doubt())
     }
 
-    /// The VLANs in which this trunk misses the probes of another.
-    pub fn missing_vlans(&self, trunk: &Name) -> VlanSet {
-        self.trunks.get(trunk).map(Trunk::missing_vlans).unwrap_or_default()
+    /// The VLANs of this trunk in which any frame is evidence.
+    pub fn suspect_vlans(&self, trunk: &Name) -> VlanSet {
+        self.position(trunk).map(|at| self.endpoints[at].suspect_vlans()).unwrap_or_default()
     }
 
-    /// Returns, for each trunk that this host's trunks exchange probes with, whether it could take over their VLANs.
-    pub fn covers(&self, gateway: &Gateway) -> BTreeMap<Name, Cover> {
+    /// Completes the inputs of a round with what the gateway knows.
+    pub fn readings(&self, gateway: &Gateway, counters: BTreeMap<Name, Counters>) -> Readings {
         let mut covers = BTreeMap::new();
-        for plan in self.trunks.values().map(Trunk::plan) {
+        for Endpoint { plan, .. } in &self.endpoints {
             for peer in &plan.peers {
                 covers.insert(peer.name.clone(), gateway.cover(&peer.host, &plan.gateway_bridge));
             }
         }
-        covers
+        Readings { timing: gateway.claims().timing(), counters, covers }
     }
 
-    /// Returns what is known of the VLANs of each probing trunk.
+    /// Returns what is known of the VLANs of each checked trunk.
     pub fn continuity(&self) -> BTreeMap<Name, Continuity> {
-        self.trunks.iter().map(|(name, trunk)| (name.clone(), trunk.continuity())).collect()
-    }
-
-    /// Returns the problems to report to the operator, by trunk of this host.
-    pub fn problems(&self) -> Vec<(&Name, Problem)> {
-        let mut all = Vec::new();
-        for (name, trunk) in &self.trunks {
-            all.extend(trunk.problems().into_iter().map(|problem| (name, problem)));
+        let mut all = BTreeMap::new();
+        for endpoint in &self.endpoints {
+            let trunks = endpoint.plan.trunks.iter();
+            all.extend(trunks.map(|(name, vids)| (name.clone(), endpoint.continuity(vids))));
         }
         all
     }
 
+    /// Returns the problems to report to the operator, each with its endpoint's first trunk that has carrier.
+    pub fn problems(&self) -> Vec<(&Name, Problem)> {
+        let mut all = Vec::new();
+        for endpoint in &self.endpoints {
+            let problems = endpoint.problems().into_iter();
+            all.extend(problems.filter_map(|problem| Some((endpoint.trunks().next()?, problem))));
+        }
+        all
+    }
+
+    fn position(&self, trunk: &Name) -> Option<usize> {
+        self.endpoints.iter().position(|one| one.trunks().any(|name| name == trunk))
+    }
+
+    fn on(&mut self, trunk: &Name, record: impl FnOnce(&mut Endpoint)) {
+        if let Some(at) = self.position(trunk) {
+            record(&mut self.endpoints[at]);
+        }
+    }
+
     fn configure(&mut self, host: Host<'_>) {
-        let mut before = std::mem::take(&mut self.trunks);
+        let mut before = std::mem::take(&mut self.endpoints);
         for plan in site::plans(host) {
-            let name = plan.name.clone();
-            let trunk = match before.remove(&name) {
-                Some(trunk) => trunk.with_plan(plan),
-                None => Trunk::new(plan),
-            };
-            self.trunks.insert(name, trunk);
+            self.endpoints.push(match before.iter().position(|one| one.plan.name == plan.name) {
+                Some(at) => before.swap_remove(at).with_plan(plan),
+                None => Endpoint::new(plan),
+            });
         }
     }
 
     fn record_report(&mut self, report: Report) {
-        let found = self.trunks.iter_mut().find(|(name, _)| NameHash::of(name) == report.to);
-        if let Some((_, trunk)) = found {
-            trunk.record_report(self.stamp, report);
+        let found = self.endpoints.iter_mut().find(|one| NameHash::of(&one.plan.name) == report.to);
+        if let Some(endpoint) = found {
+            endpoint.record_report(self.rounds[report.signal as usize].stamp, report);
         }
     }
 
     fn round(&mut self, now: Duration, readings: &Readings) -> Vec<Action> {
-        self.next_round = now + readings.timing.probe_round();
-        self.stamp.round += 1;
-        let (mut actions, mut rerouted, mut local) = (Vec::new(), BTreeSet::new(), Vec::new());
-        for (name, trunk) in &mut self.trunks {
-            if trunk.end_round(now, readings) {
-                rerouted.insert(trunk.plan().gateway_bridge.clone());
+        let stamps = [Signal::Claims, Signal::Probes].map(|signal| {
+            let rounds = Some(&mut self.rounds[signal as usize]).filter(|one| now >= one.next)?;
+            rounds.next = now + signal.round(&readings.timing);
+            rounds.stamp.round += 1;
+            Some(rounds.stamp)
+        });
+        let (mut actions, mut repaired, mut local) = (Vec::new(), Vids::new(), Vec::new());
+        for endpoint in &mut self.endpoints {
+            let Some(stamp) = stamps[endpoint.plan.signal as usize] else { continue };
+            let vids = endpoint.end_round(now, readings);
+            if !vids.is_empty() {
+                repaired.entry(endpoint.plan.gateway_bridge.clone()).or_default().add(&vids);
             }
-            let probes = trunk.probes(now, self.stamp);
-            actions.extend(probes.into_iter().map(|probe| Action::Probe(name.clone(), probe)));
-            for (host, report) in trunk.reports(self.stamp) {
+            let probes = endpoint.probes(now, stamp).into_iter();
+            actions.extend(probes.map(|(trunk, probe)| Action::Probe(trunk, probe)));
+            for (host, report) in endpoint.reports(stamp) {
                 if *host == self.host {
                     local.push(report);
                 } else {
@@ -221,14 +291,25 @@ impl Prober {
         for report in local {
             self.record_report(report);
         }
-        let withdrawn = self.trunks.iter().filter(|(_, trunk)| trunk.is_withdrawn());
-        let withdrawn: BTreeSet<Name> = withdrawn.map(|(name, _)| name.clone()).collect();
-        if withdrawn != self.withdrawn {
-            self.withdrawn.clone_from(&withdrawn);
-            actions.push(Action::Withdrawn(withdrawn));
-        }
-        actions.extend(rerouted.into_iter().map(Action::Announce));
+        let (faults, withdrawn) =
+            (hosts::faults(now, &self.host, self.endpoints.iter()), self.withdrawals());
+        actions.extend((faults != self.faults).then(|| Action::Faults(faults.clone())));
+        actions.extend((withdrawn != self.withdrawn).then(|| Action::Withdrawn(withdrawn.clone())));
+        actions.extend((!repaired.is_empty()).then_some(Action::Announce(repaired)));
+        (self.faults, self.withdrawn) = (faults, withdrawn);
         actions
+    }
+
+    fn withdrawals(&self) -> Withdrawn {
+        let mut withdrawn = Withdrawn::default();
+        for endpoint in &self.endpoints {
+            let vids = endpoint.withdrawn_vids();
+            for trunk in &endpoint.plan.all_trunks {
+                withdrawn.trunks.extend(endpoint.is_withdrawn().then(|| trunk.clone()));
+                withdrawn.vids.extend((!vids.is_empty()).then(|| (trunk.clone(), vids.clone())));
+            }
+        }
+        withdrawn
     }
 }
 

@@ -1,10 +1,17 @@
-//! The path through the physical network between a local trunk and one peer, and which end is at fault when it breaks.
+//! The path through the physical network between an endpoint and one peer, and which end is at fault when it breaks.
 
 use std::time::Duration;
 
+use bridge_model::topology::VlanSet;
+use bridge_model::types::VlanId;
+
+use super::site::Peer;
+use super::sweep::PER_ROUND;
 use super::vlans::Vlans;
-use super::{Direction, Evidence, Fault, Hearing, Probe, Report, Sighting, Stamp};
-use crate::Timing;
+use super::{
+    Direction, Evidence, Fault, Hearing, Probe, Report, Sighting, Signal, Stamp, VlanReport,
+};
+use crate::{Timing, claims};
 
 /// Number of reports without a probe after which other received frames count as proof that this trunk can receive. One
 /// is not enough, because the first report may have overtaken its probe.
@@ -63,13 +70,18 @@ pub(super) struct Intake {
     pub(super) has_data: bool,
     /// This host may itself have dropped probes.
     pub(super) is_overrun: bool,
+    /// BPDUs have ceased. Some port of a cable always sends them, so the endpoint cannot receive.
+    pub(super) has_lost_bpdus: bool,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Path {
+    pub(super) peer: Peer,
     pub(super) vlans: Vlans,
     /// The stamp of the peer's newest report.
     pub(super) stamp: Stamp,
+    /// The VLANs in which this end's frames may have been lost since signals last passed in them.
+    interrupted: VlanSet,
     /// The probing state of the path; discarded when the peer stops sending reports.
     session: Option<Session>,
 }
@@ -79,7 +91,7 @@ struct Session {
     report: Report,
     /// The number of rounds since `report` arrived.
     report_age: u64,
-    has_probe: bool,
+    has_signal: bool,
     /// Reports since the last probe; `None` before the first probe and the first loss.
     missed: Option<u32>,
     /// Number of further reports that may arrive without a probe and not count as losses, while the peer searches for a
@@ -89,6 +101,8 @@ struct Session {
     received_at: Option<Duration>,
     /// When this trunk last received a flooded frame while its own probes were not reaching the peer.
     flooded_at: Option<Duration>,
+    /// A time until which signals passed both ways.
+    passed_at: Option<Duration>,
     evidence: Evidence,
     candidate: Option<Finding>,
     support: u32,
@@ -96,6 +110,21 @@ struct Session {
 }
 
 impl Path {
+    pub(super) fn new(peer: &Peer) -> Self {
+        let mut vlans = Vlans::default();
+        vlans.share(&peer.shared);
+        let (stamp, interrupted) = Default::default();
+        Self { peer: peer.clone(), vlans, stamp, interrupted, session: None }
+    }
+
+    pub(super) fn with_peer(mut self, peer: &Peer) -> Self {
+        if self.peer != *peer {
+            self.peer = peer.clone();
+            self.vlans.share(&peer.shared);
+        }
+        self
+    }
+
     pub(super) fn finding(&self) -> Finding {
         self.session.as_ref().map(|session| session.finding).unwrap_or_default()
     }
@@ -108,14 +137,74 @@ impl Path {
         self.session.as_ref().map_or(NO_EVIDENCE, |session| session.evidence)
     }
 
-    /// Whether individual data frames could help to locate a fault.
-    pub(super) fn is_in_doubt(&self) -> bool {
-        let is_missed = |report: &Report| report.evidence.hearing == Hearing::No;
-        self.report().is_some_and(|report| is_missed(report) || !self.vlans.missing.is_empty())
+    /// Whether the peer reports, and there is no finding yet.
+    pub(super) fn is_starting(&self) -> bool {
+        self.session.is_some() && self.finding() == Finding::Unknown
     }
 
-    /// Records a report of the peer. `own` is this host's stamp. The peer's sweep takes up to `lap_rounds`.
-    pub(super) fn record_report(&mut self, own: Stamp, report: Report, lap_rounds: usize) {
+    /// Whether individual data frames could help to locate a fault.
+    pub(super) fn is_in_doubt(&self) -> bool {
+        self.report().is_some_and(|there| {
+            there.evidence.hearing == Hearing::No
+                || !there.vlans.unheard.is_empty()
+                || !self.vlans.suspect().is_empty()
+        })
+    }
+
+    /// For how long the path has been broken, if it has worked before.
+    pub(super) fn silence(&self, now: Duration) -> Option<Duration> {
+        let session = self.session.as_ref().filter(|one| one.hearings().contains(&Hearing::No))?;
+        Some(now.saturating_sub(session.passed_at?))
+    }
+
+    /// Applies `select` to the peer's word on single VLANs, which counts only while the path as a whole works.
+    fn vlans_where(&self, select: impl FnOnce(&VlanReport) -> VlanSet) -> VlanSet {
+        let report = self.report().filter(|_| self.finding() == Finding::Passing);
+        report.map(|report| select(&report.vlans)).unwrap_or_default()
+    }
+
+    /// The VLANs in which signals pass both ways.
+    pub(super) fn passing(&self) -> VlanSet {
+        self.vlans_where(|there| {
+            self.vlans.heard().difference(&there.lost()).difference(&there.withdrawn)
+        })
+    }
+
+    pub(super) fn lacking_here(&self) -> VlanSet {
+        self.vlans_where(|there| self.vlans.lacking_here(there))
+    }
+
+    /// The VLANs whose loss is not, or not only, this end's fault.
+    pub(super) fn cleared(&self) -> VlanSet {
+        self.vlans_where(|there| self.vlans.receiving().union(&there.withdrawn))
+    }
+
+    /// The VLANs in which signals are lost, and the peer's switch port is not shown to be the cause.
+    pub(super) fn unexplained(&self) -> VlanSet {
+        self.vlans_where(|there| {
+            let explained =
+                self.vlans.lacking_there(there).difference(&there.lacking).union(&there.withdrawn);
+            self.vlans
+                .unheard()
+                .union(&there.unheard)
+                .intersection(&self.peer.shared)
+                .difference(&explained)
+        })
+    }
+
+    /// Returns this end's word on single VLANs, as far as the peer can read it.
+    pub(super) fn vlan_report(&self, withdrawn: VlanSet) -> VlanReport {
+        let Some(there) = self.report() else { return VlanReport::default() };
+        let lacking = self.vlans.lacking_there(&there.vlans).difference(&withdrawn);
+        if !there.reads_both_bitmaps {
+            return VlanReport { lacking, ..VlanReport::default() };
+        }
+        let unheard = self.vlans.unheard().difference(&lacking).difference(&withdrawn);
+        VlanReport { unheard, lacking, withdrawn }
+    }
+
+    /// Records a report of the peer. `own` is this host's stamp.
+    pub(super) fn record_report(&mut self, own: Stamp, report: Report, has_tree: bool) {
         if report.stamp.run != self.stamp.run {
             self.session = None;
         } else if report.stamp.round <= self.stamp.round {
@@ -128,7 +217,17 @@ impl Path {
         if let Some(session) = &mut self.session {
             (session.report, session.report_age) = (report, 0);
         } else {
-            let grace = if self.vlans.is_any_working() { 0 } else { lap_rounds };
+            let grace = match report.signal {
+                _ if !self.vlans.heard().is_empty() => 0,
+                Signal::Probes => self.peer.vlan_count.div_ceil(PER_ROUND),
+                Signal::Claims if has_tree => self.peer.vlan_count,
+                // Switches need not pass claims between the trunks, so their loss counts only once they have.
+                Signal::Claims => usize::MAX,
+            };
+            if report.signal == Signal::Probes {
+                // Without the peer's reports, a fault of this end may have gone unnoticed.
+                self.interrupted.clone_from(&self.peer.shared);
+            }
             self.session = Some(Session::new(report, grace));
             self.vlans.restart();
         }
@@ -138,23 +237,49 @@ impl Path {
     pub(super) fn record_probe(&mut self, probe: &Probe) -> bool {
         let session = self.session.as_mut().filter(|_| is_fresh(probe.stamp, self.stamp));
         let Some(session) = session else { return false };
-        session.has_probe = true;
-        self.vlans.record_probe(probe);
+        session.has_signal = true;
+        self.vlans.record_signal(probe.vid, probe.lap.into());
         true
+    }
+
+    /// Records a claim of the peer. Claims visit one further VLAN in each round, and do not number their laps.
+    pub(super) fn record_claim(&mut self, vid: VlanId) {
+        let Some(session) = &mut self.session else { return };
+        session.has_signal = true;
+        let lap_rounds = (self.peer.vlan_count as u64 + 1).max(claims::ROUNDS.into());
+        self.vlans.record_signal(vid, self.stamp.round / lap_rounds);
     }
 
     /// Records a received frame other than a probe of this peer.
     pub(super) fn record_frame(&mut self, now: Duration, sighting: Sighting) {
-        self.vlans.record_frame(sighting.vid);
         let Some(session) = &mut self.session else { return };
+        self.vlans.record_frame(sighting, &session.report.vlans);
         session.note_reception(now);
-        let is_due_there = sighting.is_physical_flood && self.vlans.shared.contains(sighting.vid);
+        let is_due_there = sighting.is_physical_flood && self.peer.shared.contains(sighting.vid);
         if is_due_there && session.report.evidence.hearing == Hearing::No {
             session.flooded_at = Some(now);
         }
     }
 
-    pub(super) fn end_round(&mut self, now: Duration, timing: &Timing, intake: Intake) {
+    /// Evaluates the round. Returns the VLANs in which this end's frames pass again.
+    pub(super) fn end_round(&mut self, now: Duration, timing: &Timing, intake: Intake) -> VlanSet {
+        self.update_session(now, timing, intake);
+        match self.finding() {
+            Finding::Passing => {
+                let lost = self.vlans_where(VlanReport::lost);
+                return std::mem::replace(&mut self.interrupted, lost)
+                    .difference(&self.interrupted);
+            }
+            Finding::Unknown => {}
+            Finding::There(_) => self.interrupted = VlanSet::default(),
+            Finding::Here(_) | Finding::Unclear(_) | Finding::Split => {
+                self.interrupted.clone_from(&self.peer.shared)
+            }
+        }
+        VlanSet::default()
+    }
+
+    fn update_session(&mut self, now: Duration, timing: &Timing, intake: Intake) {
         self.session.take_if(|session| session.report_age >= STALE);
         let Some(session) = &mut self.session else { return };
         let has_report = session.report_age == 0;
@@ -162,14 +287,14 @@ impl Path {
         if intake.has_data {
             session.note_reception(now);
         }
-        if std::mem::take(&mut session.has_probe) {
+        if std::mem::take(&mut session.has_signal) {
             (session.missed, session.grace, session.received_at) = (Some(0), 0, None);
         } else if has_report && !intake.is_overrun {
             session.record_miss();
         }
         session.update_evidence(now, timing);
         if has_report {
-            session.update_finding();
+            session.update_finding(intake);
         }
         if intake.is_overrun || session.evidence.hearing != Hearing::Yes {
             self.vlans.restart();
@@ -185,16 +310,21 @@ impl Session {
         Self {
             report,
             report_age: 0,
-            has_probe: false,
+            has_signal: false,
             missed: None,
             grace,
             received_at: None,
             flooded_at: None,
+            passed_at: None,
             evidence: NO_EVIDENCE,
             candidate: None,
             support: 0,
             finding: Finding::Unknown,
         }
+    }
+
+    const fn hearings(&self) -> [Hearing; 2] {
+        [self.evidence.hearing, self.report.evidence.hearing]
     }
 
     fn note_reception(&mut self, now: Duration) {
@@ -204,7 +334,7 @@ impl Session {
     }
 
     fn record_miss(&mut self) {
-        if self.grace > 0 {
+        if self.grace > 0 && self.report.evidence.hearing == Hearing::Unsure {
             self.grace -= 1;
         } else {
             self.missed = Some(self.missed.map_or(DOUBTFUL, |missed| missed.saturating_add(1)));
@@ -227,10 +357,20 @@ impl Session {
             // first, or the peer would wrongly be found unable to receive.
             sees_floods: self.flooded_at.is_some_and(|at| now < at + memory / 2),
         };
+        if self.hearings() == [Hearing::Yes; 2] {
+            // The peer's last signal, and its word on this end's, are each some rounds old.
+            self.passed_at =
+                Some(now.saturating_sub(self.report.signal.round(timing) * (DOUBTFUL + 1)));
+        }
     }
 
-    fn update_finding(&mut self) {
-        let candidate = Finding::of(self.evidence, self.report.evidence);
+    fn update_finding(&mut self, intake: Intake) {
+        let candidate = match Finding::of(self.evidence, self.report.evidence) {
+            Some(Finding::Unclear(Direction::Inward)) if intake.has_lost_bpdus => {
+                Some(Finding::Here(Fault::Deaf))
+            }
+            other => other,
+        };
         let is_same = std::mem::replace(&mut self.candidate, candidate) == candidate;
         self.support = if is_same { self.support.saturating_add(1) } else { 1 };
         if let Some(finding) = candidate.filter(|_| self.support >= CONFIRMED) {

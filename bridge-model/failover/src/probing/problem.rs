@@ -38,9 +38,13 @@ pub enum Direction {
 pub enum Outcome {
     /// The trunk is treated as having no carrier.
     Withdrawn,
+    /// The trunk keeps only the VLANs that no other trunk carries.
+    SharedWithdrawn,
+    /// The host's trunks go on passing BPDUs and transit data, and its VLANs move.
+    OutOfTree,
     /// The trunk works again, but stays withdrawn until probes have passed for this long.
     Held(Duration),
-    /// The trunk stays in use, because other trunks could not take all its VLANs.
+    /// The trunk stays in use, because no other could take over.
     Kept,
 }
 
@@ -107,10 +111,13 @@ impl fmt::Display for Problem {
                     Fault::Deaf => ("to this trunk", "receives its probes and flooded frames"),
                     Fault::Dead => ("to or from this trunk", "receives frames"),
                 };
-                let outcome = if *outcome == Outcome::Kept {
-                    "other trunks cannot take all its VLANs"
-                } else {
-                    "the trunk is withdrawn"
+                let outcome = match outcome {
+                    Outcome::Withdrawn | Outcome::Held(_) => "the trunk is withdrawn",
+                    Outcome::SharedWithdrawn => "the VLANs that other trunks carry are withdrawn",
+                    Outcome::OutOfTree => {
+                        "this host takes no VLAN until spanning tree opens one of its trunks"
+                    }
+                    Outcome::Kept => "other trunks cannot take its VLANs",
                 };
                 write!(f, "the switch passes nothing {what} (trunks/{peer} {evidence}); {outcome}")
             }

@@ -43,10 +43,12 @@ struct Bench {
     cover: Cover,
     /// The frame that each working port receives in every round.
     traffic: Option<Sighting>,
-    is_split: bool,
+    /// The VLANs in which the trunks do not reach each other.
+    split: VlanSet,
     stalled: Option<usize>,
     /// Every trunk that was ever withdrawn.
     blamed: BTreeSet<Name>,
+    blamed_for_vlans: BTreeSet<Name>,
     announcements: usize,
 }
 
@@ -77,9 +79,10 @@ trunks: [{}]\nbridges: [{}]\nvlanLinks: [{}]",
             ports: hosts.iter().map(|&host| Port { host, ..Port::default() }).collect(),
             cover: Cover::Assigned,
             traffic: None,
-            is_split: false,
+            split: VlanSet::default(),
             stalled: None,
             blamed: BTreeSet::new(),
+            blamed_for_vlans: BTreeSet::new(),
             announcements: 0,
         }
     }
@@ -120,14 +123,18 @@ trunks: [{}]\nbridges: [{}]\nvlanLinks: [{}]",
                 Action::Report(to, report) => {
                     self.probers[number(&to)].handle(self.now, Event::Report(report));
                 }
-                Action::Withdrawn(trunks) => self.blamed.extend(trunks),
+                Action::Withdrawn(withdrawn) => {
+                    self.blamed.extend(withdrawn.trunks);
+                    self.blamed_for_vlans.extend(withdrawn.vids.into_keys());
+                }
+                Action::Faults(_) => {}
                 Action::Announce(_) => self.announcements += 1,
             }
         }
     }
 
     fn flood(&mut self, from: usize, probe: Probe) {
-        let is_sent = self.ports[from].sends(probe.vid) && !self.is_split;
+        let is_sent = self.ports[from].sends(probe.vid) && !self.split.contains(probe.vid);
         for (at, port) in self.ports.iter().enumerate() {
             if is_sent && at != from && port.receives(probe.vid) {
                 self.probers[port.host].handle(self.now, Event::Probe(&trunk(at), probe));
@@ -136,12 +143,18 @@ trunks: [{}]\nbridges: [{}]\nvlanLinks: [{}]",
     }
 
     fn is_withdrawn(&self, at: usize) -> bool {
-        self.probers[self.ports[at].host].withdrawn.contains(&trunk(at))
+        self.probers[self.ports[at].host].withdrawn.trunks.contains(&trunk(at))
     }
 
     fn problems(&self) -> Vec<String> {
         let all = self.probers.iter().flat_map(Prober::problems);
         all.map(|(trunk, problem)| format!("{trunk}: {problem}")).collect()
+    }
+
+    /// The VLANs that hosts hand over on request, as far as `host` knows.
+    fn offers(&self, host: usize) -> Vec<String> {
+        let faults = self.probers[host].faults.iter().filter(|(_, one)| !one.withdrawn.is_empty());
+        faults.map(|((_, host), fault)| format!("{host}: {}", fault.withdrawn)).collect()
     }
 
     fn reasons(&self) -> Vec<&'static str> {
@@ -197,7 +210,6 @@ fn r8_faulty_trunk_is_withdrawn_within_500_ms_given_other_traffic() {
                 matches!(problems[..], [(_, Problem::Silent { fault: found, .. })] if found == fault),
                 "{hosts:?}, {fault:?}: {problems:?}"
             );
-            assert!(bench.announcements > 0, "VLANs may have moved to another trunk of the host");
         }
     }
 }
@@ -235,11 +247,11 @@ fn r8_frames_other_than_physical_network_floods_do_not_prove_a_receive_fault() {
 #[test]
 fn r8_split_network_withdraws_no_trunk_and_repair_triggers_announcements() {
     let mut bench = Bench::settled(&[0, 1], Some(frames(true)));
-    bench.is_split = true;
+    bench.split = VlanSet::all();
     bench.run(30 * SECOND);
     assert_eq!((bench.blamed.len(), bench.reasons()), (0, vec!["TRUNK_PROBES_LOST"; 2]));
 
-    bench.is_split = false;
+    bench.split = VlanSet::default();
     bench.run(SECOND);
     assert_eq!((bench.blamed.len(), bench.problems().len(), bench.announcements), (0, 0, 2));
 }
@@ -268,7 +280,7 @@ fn r8_the_last_trunk_is_never_withdrawn() {
     (bench.ports[0].fault, bench.cover) = (Some(Fault::Dead), Cover::None);
     bench.run(SECOND);
     assert!(bench.blamed.is_empty());
-    assert!(bench.problems()[0].ends_with("other trunks cannot take all its VLANs"));
+    assert!(bench.problems()[0].ends_with("other trunks cannot take its VLANs"));
 
     bench.cover = Cover::Possible;
     bench.run(1);
@@ -280,13 +292,14 @@ fn r8_the_last_trunk_is_never_withdrawn() {
 }
 
 #[test]
-fn r8_trunk_with_an_unshared_vlan_is_never_withdrawn() {
+fn r8_trunk_with_an_unshared_vlan_withdraws_only_the_shared_ones() {
     let narrow = |text: String| text.replace("interface: p1", "interface: p1, allowed: [1]");
     let mut bench = Bench { traffic: Some(frames(true)), ..Bench::edited(&[0, 1], 2, narrow) };
     bench.run(SECOND);
     bench.ports[0].pruned = [vid(1)].into_iter().collect();
     bench.run(SECOND);
     assert_eq!((bench.blamed.len(), bench.reasons()), (0, vec!["TRUNK_SILENT"]));
+    assert_eq!(bench.offers(1), ["h0: 1"]);
 }
 
 #[test]
@@ -325,12 +338,84 @@ fn r8_missing_vlan_is_reported_and_traffic_identifies_the_switch_port() {
     );
 
     bench.traffic = Some(Sighting { vid: vid(7), is_physical_flood: false });
-    bench.run(SECOND);
+    assert!(bench.blamed_for_vlans.is_empty());
+    bench.run(3 * SECOND);
     assert_eq!(bench.problems(), ["t1: the switch port of this trunk does not carry VLAN 7"]);
+    assert_eq!([bench.offers(0), bench.offers(1)], [["h1: 7"]; 2]);
+    let Continuity { passing, missing, .. } = &bench.probers[1].continuity()[&trunk(1)];
+    assert_eq!(format!("{passing}; {missing}"), "1-6,8-30; 7");
 
+    bench.traffic = None;
+    bench.run(30 * SECOND);
     bench.ports[1].pruned = VlanSet::default();
     bench.run(2 * SECOND);
+    assert_eq!(bench.offers(0), ["h1: 7"], "the withdrawal outlasts its evidence and the repair");
+    bench.run(2 * SECOND);
+    assert_eq!((bench.blamed.len(), bench.problems().len(), bench.offers(0).len()), (0, 0, 0));
+}
+
+#[test]
+fn r8_missing_vlan_stays_on_a_host_whose_other_trunk_has_it() {
+    let mut bench = Bench::new(&[0, 0, 1], 3);
+    bench.ports[0].pruned = [vid(2)].into_iter().collect();
+    bench.run(7 * SECOND);
+    assert_eq!(bench.blamed_for_vlans, [trunk(0)].into());
+    assert_eq!(bench.offers(0).len() + bench.offers(1).len(), 0);
+}
+
+#[test]
+fn r8_vlan_that_is_missing_between_the_switches_is_not_withdrawn_nor_at_its_repair() {
+    for offset in [0, 7, 14] {
+        let mut bench =
+            Bench { traffic: Some(frames(true)), stalled: Some(1), ..Bench::new(&[0, 1], 300) };
+        bench.run(offset);
+        bench.stalled = None;
+        bench.run(2 * SECOND);
+        bench.split = [vid(1)].into_iter().collect();
+        bench.run(8 * SECOND);
+        assert_eq!(bench.probers[0].continuity()[&trunk(0)].doubtful, bench.split);
+        bench.split = VlanSet::default();
+        bench.run(4 * SECOND);
+        assert_eq!((bench.blamed_for_vlans.len(), bench.problems().len()), (0, 0));
+    }
+}
+
+#[test]
+fn r8_claims_that_never_passed_between_the_trunks_are_no_evidence() {
+    let mut bench = Bench::edited(&[0, 1], 2, |text| text.replace("true", "false"));
+    (bench.traffic, bench.ports[1].fault) = (Some(frames(true)), Some(Fault::Dead));
+    bench.run(10 * SECOND);
     assert_eq!((bench.blamed.len(), bench.problems().len()), (0, 0));
+    assert_eq!(bench.probers[0].continuity()[&trunk(0)], Continuity::default());
+}
+
+fn tree(hosts: &[usize]) -> Bench {
+    Bench::edited(hosts, 1, |text| text.replace("name: gw,", "name: gw, mode: stp-transparent,"))
+}
+
+#[test]
+fn r8_host_under_spanning_tree_is_withdrawn_only_when_all_its_trunks_are_blocked() {
+    let mut bench = Bench { traffic: Some(frames(false)), ..tree(&[0, 0, 1]) };
+    bench.ports[0].fault = Some(Fault::Dead);
+    bench.run(3 * SECOND);
+    assert_eq!((bench.blamed.len(), bench.problems().len()), (0, 0));
+
+    bench.ports[1].fault = Some(Fault::Dead);
+    bench.run(SECOND);
+    assert_eq!(bench.blamed, [trunk(0), trunk(1)].into());
+    assert!(bench.probers[0].continuity().values().all(|one| one.blocked.contains(vid(1))));
+}
+
+#[test]
+fn r8_ceased_bpdus_show_that_a_trunk_does_not_receive() {
+    let mut bench = tree(&[0, 1]);
+    bench.run(SECOND);
+    bench.probers[0].handle(bench.now, Event::Bpdu(&trunk(0)));
+    bench.ports[0].fault = Some(Fault::Deaf);
+    bench.run(4 * SECOND);
+    assert!(bench.blamed.is_empty());
+    bench.run(2 * SECOND);
+    assert_eq!(bench.blamed, [trunk(0)].into());
 }
 
 #[test]
@@ -346,7 +431,10 @@ fn r8_trunk_with_one_working_vlan_of_many_is_not_withdrawn() {
 #[test]
 fn r8_stale_probes_and_reports_are_ignored() {
     let mut bench = Bench::settled(&[0, 1], Some(frames(true)));
-    let (stamp, echo) = (bench.probers[1].stamp, bench.probers[0].stamp);
+    let (stamp, echo) = (
+        bench.probers[1].rounds[Signal::Probes as usize].stamp,
+        bench.probers[0].rounds[Signal::Probes as usize].stamp,
+    );
     let (from, to) = (NameHash::of(&trunk(1)), NameHash::of(&trunk(0)));
     bench.run(SECOND);
     bench.stalled = Some(1);
@@ -358,7 +446,9 @@ fn r8_stale_probes_and_reports_are_ignored() {
             echo,
             evidence: Evidence { hearing: Hearing::No, receives: true, sees_floods: false },
             is_withdrawn: false,
-            lacking: VlanSet::default(),
+            signal: Signal::Probes,
+            reads_both_bitmaps: true,
+            vlans: VlanReport::default(),
         };
         bench.probers[0].handle(bench.now, Event::Report(report));
         bench.run(1);
@@ -366,7 +456,12 @@ fn r8_stale_probes_and_reports_are_ignored() {
     assert!(bench.blamed.is_empty());
 
     let mut bench = Bench::settled(&[0, 1], Some(frames(true)));
-    let probe = Probe { trunk: from, stamp: bench.probers[1].stamp, lap: 0, vid: vid(1) };
+    let probe = Probe {
+        trunk: from,
+        stamp: bench.probers[1].rounds[Signal::Probes as usize].stamp,
+        lap: 0,
+        vid: vid(1),
+    };
     bench.ports[1].fault = Some(Fault::Mute);
     for _ in 0..2 * SECOND {
         bench.probers[0].handle(bench.now, Event::Probe(&trunk(0), probe));

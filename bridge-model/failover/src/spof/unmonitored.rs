@@ -6,6 +6,8 @@ use bridge_model::lacp::Mode;
 use bridge_model::topology::{RedundancyMode, Topology, TrunkPort, VlanSet};
 use bridge_model::types::Name;
 
+use crate::probing::is_checked;
+
 /// Returns, by gateway bridge, the trunks of `host` that share a linked VLAN with another trunk and are checked by
 /// nothing but carrier.
 pub fn unmonitored_trunks<'a>(
@@ -18,7 +20,10 @@ pub fn unmonitored_trunks<'a>(
     let (index, mut found) = (site.index(), BTreeMap::<_, Vec<_>>::new());
     for trunk in site.trunks.values().filter(is_in_use).filter(|trunk| is_here(trunk)) {
         let Some(gateway) = site.gateway_bridges.get(&trunk.gateway_bridge) else { continue };
-        if gateway.trunk_probes || !gateway.admin.is_up() || needs_lacp_partner(site, trunk) {
+        if is_checked(site, gateway, &trunk.name)
+            || !gateway.admin.is_up()
+            || needs_lacp_partner(site, trunk)
+        {
             continue;
         }
         let vids = linked_vids(site, trunk);
@@ -54,23 +59,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn redundant_trunk_is_unmonitored_without_probes_lacp_or_spanning_tree() {
+    fn redundant_trunk_is_unmonitored_without_continuity_checks_lacp_or_spanning_tree() {
         let (plain, on_lag) = ("host: gw-a, interface: p0", "lag: bond");
         let (there, here) = ("host: gw-b, interface: p0", "host: gw-a, interface: p2");
         let (lease, tree) = ("mode: lease", "mode: stp-transparent");
         // The keys of the gateway bridge, the LAG and both trunks, and the trunks that gw-a reports.
         let cases = [
-            (lease, "", plain, there, "t1"),
+            (lease, "", plain, there, ""),
             (lease, "", plain, here, "t1 t2"),
-            ("trunkProbes: true", "", plain, there, ""),
-            ("admin: down", "", plain, there, ""),
-            (lease, "", on_lag, there, ""),
-            (lease, ", lacp: passive", on_lag, there, ""),
-            (lease, ", lacp: static", on_lag, there, "t1"),
-            (lease, ", fallback: true", on_lag, there, "t1"),
-            (lease, "", plain, "host: gw-b, interface: p0, allowed: [20]", ""),
-            (lease, "", plain, "host: gw-b, interface: p0, admin: down", ""),
-            (tree, "", plain, there, "t1"),
+            ("trunkProbes: true", "", plain, here, ""),
+            ("admin: down", "", plain, here, ""),
+            (lease, "", on_lag, here, "t2"),
+            (lease, ", lacp: passive", on_lag, here, "t2"),
+            (lease, ", lacp: static", on_lag, here, "t1 t2"),
+            (lease, ", fallback: true", on_lag, here, "t1 t2"),
+            (lease, "", plain, "host: gw-a, interface: p2, allowed: [20]", ""),
+            (lease, "", plain, "host: gw-a, interface: p2, admin: down", ""),
+            (tree, "", plain, there, ""),
             (tree, "", plain, here, ""),
         ];
         for (gateway, lag, first, second, expected) in cases {

@@ -1,9 +1,11 @@
 //! The invariants that every simulation run must satisfy.
 
+use std::time::Duration;
+
 use crate::cluster::ORIGINAL;
-use crate::faults::{Class, Expectation, Kind, SILENT};
+use crate::faults::{Class, Expectation, Kind, OF_A_PORT, PORT_FOUND, SILENT};
 use crate::forwarders::Move;
-use crate::site::{self, Layout};
+use crate::site::{self, Bfd, Layout};
 use crate::support::MS;
 use crate::traffic::{self, BROADCAST, FABRIC, SERVER, Sent};
 use crate::world::World;
@@ -62,6 +64,23 @@ fn every_takeover_is_recorded(world: &World) -> Verdict {
         }
     }
     Ok(())
+}
+
+/// Checks that the record of a takeover from a silent trunk or underlay includes the time that it took to find the fault.
+fn gaps_count_from_the_fault(world: &World) -> Verdict {
+    let is_silent = world.plan.class == Class::Port
+        || world.plan.class == Class::SilentUnderlay && world.plan.bfd != Bfd::All;
+    let Some(fault) = world.plan.faults.first().filter(|one| is_silent && one.end.is_none()) else {
+        return Ok(());
+    };
+    let Some(moved) = world.forwarders.moves.iter().find(|one| one.at >= fault.begin) else {
+        return Ok(());
+    };
+    let outage = Duration::from_nanos(moved.at - fault.begin);
+    let mut records = world.takeovers.iter().filter(|(_, record)| record.had_failed);
+    // Clocks drift, and the news of a lost answer takes a tick.
+    let short = records.find(|(_, record)| record.gap < outage * 99 / 100);
+    short.map_or(Ok(()), |(_, record)| Err(format!("too short for {outage:?}: {record:?}")))
 }
 
 fn is_promised(world: &World, host: usize) -> bool {
@@ -129,7 +148,7 @@ fn forwarding_has_returned(world: &mut World) -> Verdict {
 
 /// Checks that no healthy trunk is ever withdrawn while at most one switch port is at fault.
 fn no_working_trunk_is_withdrawn(world: &World) -> Verdict {
-    let faults = || world.plan.faults.iter().filter(|fault| SILENT.contains(&fault.kind));
+    let faults = || world.plan.faults.iter().filter(|fault| OF_A_PORT.contains(&fault.kind));
     let wronged = world.withdrawals.iter().find(|host| faults().all(|fault| fault.host != **host));
     wronged.map_or(Ok(()), |host| Err(format!("wrong verdict: the trunk of h{host} is withdrawn")))
 }
@@ -163,13 +182,8 @@ fn check_probes(world: &mut World) -> Verdict {
     if world.plan.class == Class::PortsAndOther {
         return Ok(());
     }
-    no_working_trunk_is_withdrawn(world)?;
     match (world.plan.class, world.plan.faults[0].kind) {
         (Class::ProbedTwo, _) => forwarding_has_returned(world),
-        (_, Kind::Pruned) => {
-            world.run_until(world.now + 3000 * MS);
-            no_vlan_moves_and_condition_is_raised(world, "VLAN_MISSING")
-        }
         (_, Kind::Apart) => no_vlan_moves_and_condition_is_raised(world, "TRUNK_PROBES_LOST"),
         (Class::SilentAndQuiet, _) if world.plan.layout == Layout::Pair => {
             no_vlan_moves_and_condition_is_raised(world, "TRUNK_PROBES_LOST")
@@ -190,6 +204,14 @@ pub(crate) fn check_run(world: &mut World) -> Verdict {
     if world.plan.class == Class::Silent {
         a_silent_port_loses_its_vlans_in_time(world)?;
     }
+    if world.plan.class == Class::Port {
+        let fault = world.plan.faults[0];
+        let limit = fault.begin + world.plan.scaled(PORT_FOUND);
+        if fault.end.is_none_or(|end| end > limit) {
+            world.run_until(limit);
+            forwarding_has_returned(world)?;
+        }
+    }
     if world.plan.class == Class::SilentUnderlay {
         silence::vlans_move_in_time(world)?;
     }
@@ -209,6 +231,10 @@ pub(crate) fn check_run(world: &mut World) -> Verdict {
         return Err(format!("slow: {outage}"));
     }
     silence::nothing_moves_without_cause(world)?;
+    if world.plan.class != Class::PortsAndOther {
+        no_working_trunk_is_withdrawn(world)?;
+    }
+    gaps_count_from_the_fault(world)?;
     if world.plan.class.has_probes() {
         return check_probes(world);
     }

@@ -76,6 +76,7 @@ impl DataPlane {
         }
         (self.claims.last_iteration, self.claims.next_iteration) = (io.now, u64::MAX);
         let received = std::mem::take(&mut self.claims.received);
+        self.probes.record_claims(io.own, &self.gateway, &received);
         self.handle(io, Event::Claims(&received));
         let is_alone = self.gateway.claims().is_alone();
         if std::mem::replace(&mut self.claims.is_marked, is_alone) != is_alone {

@@ -9,7 +9,7 @@ use bridge_model::compile::{
     FailedOver, HostView, InterfaceView, Leases, Link, Numbering, Scope, Verdicts, compile,
 };
 use bridge_model::replicated::Replicated;
-use bridge_model::topology::{Topology, VlanSet};
+use bridge_model::topology::Topology;
 use bridge_model::types::{BridgePortRef, Epoch, MacAddr, Name};
 use failover::announce::{Audience, MacSide, Plan, RecentMac, Site, vids_of_peer};
 use failover::claims::{Run, Setting};
@@ -37,8 +37,6 @@ pub(crate) struct DataPlane {
     pub(crate) relay: Relay,
     pub(crate) workers: Workers,
     pub(crate) probes: Probes,
-    /// Trunk probes have requested MAC announcements, which are sent once the workers run the next tables.
-    is_rerouted: bool,
     /// The newest image as compiled, without standby entries applied.
     pub(crate) published: Rc<Image>,
     /// The number of table publications so far. `running` holds the publication number that each worker runs.
@@ -110,7 +108,6 @@ impl DataPlane {
         Self {
             probes,
             claims: ClaimsThread::new(disk),
-            is_rerouted: false,
             gateway,
             topology,
             view,
@@ -335,23 +332,17 @@ impl DataPlane {
                     let to = self.gateway.member(&host);
                     io.outputs.extend(to.map(|to| Output::TrunkReport(to, Box::new(report))));
                 }
-                probing::Action::Withdrawn(trunks) => {
-                    io.outputs.push(Output::Note(format!("withdraws {trunks:?}")));
-                    io.outputs.extend((!trunks.is_empty()).then_some(Output::Withdrawn));
-                    self.view.withdrawn_trunks = trunks;
+                probing::Action::Withdrawn(probing::Withdrawn { trunks, vids }) => {
+                    io.outputs.push(Output::Note(format!("withdraws {trunks:?}, {vids:?}")));
+                    io.outputs.extend((trunks.len() + vids.len() > 0).then_some(Output::Withdrawn));
+                    (self.view.withdrawn_trunks, self.view.withdrawn_vids) = (trunks, vids);
                     let host = Host { topology: &self.topology, view: &self.view };
                     let actions = self.gateway.handle(io.own, Event::Links(host));
                     self.carry_out(io, actions);
                     self.compile(io, Vec::new());
                 }
-                probing::Action::Announce(_) => self.is_rerouted = true,
-            }
-        }
-        if self.is_quiescent && self.compiling.is_none() && std::mem::take(&mut self.is_rerouted) {
-            let forwarded = (0..2).filter(|vlan| self.workers.forwards_until(*vlan) > io.own);
-            let vids: VlanSet = forwarded.map(|vlan| self.workers.vids[vlan]).collect();
-            if !vids.is_empty() {
-                self.handle(io, Event::Rerouted([("gw".parse().unwrap(), vids)].into()));
+                probing::Action::Faults(faults) => self.handle(io, Event::TrunkFaults(faults)),
+                probing::Action::Announce(vids) => self.handle(io, Event::Rerouted(vids)),
             }
         }
     }

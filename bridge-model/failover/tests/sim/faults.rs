@@ -50,6 +50,10 @@ pub(crate) enum Kind {
     PortDeaf,
     /// The port lacks one of the two VLANs.
     Pruned,
+    /// Like `Pruned`, for what the host sends only.
+    PrunedMute,
+    /// Like `Pruned`, for what the host receives only.
+    PrunedDeaf,
     /// The host's switch port reaches the server, but no other trunk.
     Apart,
     /// The host's controller is down.
@@ -122,6 +126,13 @@ use Kind::{
 /// The faults for which trunk probes withdraw a trunk.
 pub(crate) const SILENT: [Kind; 3] = [PortDead, PortMute, PortDeaf];
 
+/// The faults for which a trunk, or one of its VLANs, is withdrawn.
+pub(crate) const OF_A_PORT: [Kind; 6] =
+    [PortDead, PortMute, PortDeaf, Pruned, Kind::PrunedMute, Kind::PrunedDeaf];
+
+/// The time by which a fault of a port is found and its VLANs have moved, in milliseconds on the default timers.
+pub(crate) const PORT_FOUND: u64 = 8000;
+
 /// The faults that end the process at once, and start it when they end.
 pub(crate) const POWER_OFF: [Kind; 8] = [
     Kind::DamagedStore,
@@ -190,7 +201,7 @@ pub(crate) enum Class {
     Silent,
     /// A silent switch port in an idle network, where only a third trunk can identify the port.
     SilentAndQuiet,
-    /// A switch port lacks a VLAN, or does not reach the other trunks.
+    /// A switch port does not reach the other trunks.
     Misconfigured,
     /// A silent port and any other fault.
     SilentAndOther,
@@ -260,6 +271,10 @@ pub(crate) enum Class {
     Rebalance,
     /// Like `Rebalance`, with one or two faults while it runs.
     RebalanceAndOther,
+    /// A switch port fails for one VLAN or all, with or without trunk probes and a witness.
+    Port,
+    /// Like `Port`, with two faults of any gateway.
+    PortAndOther,
 }
 
 /// The gateways expected to forward at the end of a run, among those that run, have a trunk and are not drained.
@@ -286,7 +301,12 @@ pub(crate) struct Trigger {
 impl Class {
     /// Whether the faults of the class come from [`Plan::draw`].
     pub(crate) const fn is_about_leases(self) -> bool {
-        self as u8 <= Self::Anycast as u8 || self as u8 >= Self::Rebalance as u8
+        self as u8 <= Self::Anycast as u8
+            || matches!(self, Self::Rebalance | Self::RebalanceAndOther)
+    }
+
+    pub(crate) const fn is_about_a_port(self) -> bool {
+        matches!(self, Self::Port | Self::PortAndOther)
     }
 
     pub(crate) const fn watches_next_hops(self) -> bool {
@@ -312,6 +332,7 @@ pub(crate) struct Plan {
     pub(crate) layout: Layout,
     pub(crate) arbitration: Arbitration,
     pub(crate) bfd: Bfd,
+    pub(crate) has_probes: bool,
     pub(crate) timers: Failover,
     pub(crate) faults: Vec<Fault>,
     pub(crate) trigger: Option<Trigger>,
@@ -364,6 +385,7 @@ impl Plan {
                 &[Layout::Pair, Layout::Pair, Layout::Mlag, Layout::Stp]
             }
             Class::Anycast | Class::EquallySilent => &[Layout::Pair, Layout::Mlag],
+            Class::Port | Class::PortAndOther => &[Layout::Pair, Layout::Trio, Layout::Stp],
             Class::TwoDrains => &[Layout::Trio],
             _ if class.has_probes() => &[Layout::Pair, Layout::Pair, Layout::Trio],
             _ => &[Layout::Pair],
@@ -383,6 +405,7 @@ impl Plan {
             layout,
             arbitration,
             bfd: Bfd::All,
+            has_probes: class.has_probes(),
             timers,
             faults: Vec::new(),
             trigger: None,
@@ -391,7 +414,9 @@ impl Plan {
         };
         match plan.draw(random) {
             Some(faults) => plan.faults = faults,
-            None if class as u8 >= Class::Leases as u8 && !class.watches_next_hops() => {
+            None if (Class::Leases as u8..=Class::RetimedThenCrash as u8)
+                .contains(&(class as u8)) =>
+            {
                 lease_faults::write(&mut plan, seed, random);
             }
             None => Script::write(&mut plan, random),
@@ -444,7 +469,11 @@ impl Plan {
 
     /// Returns the time by which all effects of the faults are over. Claims take longer than leases.
     pub(crate) fn end(&self) -> u64 {
-        let detection = if self.class.watches_next_hops() { self.silence_found() } else { 0 };
+        let detection = match self.class {
+            class if class.watches_next_hops() => self.silence_found(),
+            class if class.is_about_a_port() => self.scaled(PORT_FOUND),
+            _ => 0,
+        };
         self.last_change()
             + detection
             + self.scaled(if self.expectation == Expectation::Survivor { 6000 } else { 4500 })
@@ -532,7 +561,7 @@ impl Plan {
             Class::ControllerAndOther => self.several(&[&[Controller], &KINDS], start, random),
             Class::Silent => vec![self.any(&SILENT, start, random)],
             Class::SilentAndQuiet => vec![permanent(random.pick(&SILENT), one, self.scaled(500))],
-            Class::Misconfigured => vec![permanent(random.pick(&[Pruned, Apart]), one, 0)],
+            Class::Misconfigured => vec![permanent(Apart, one, 0)],
             Class::SilentAndOther => self.several(&[&SILENT, &KINDS], start, random),
             Class::PortsAndOther => self.several(
                 &[&SILENT, &[PortDead, PortMute, Pruned, Apart], &KINDS],

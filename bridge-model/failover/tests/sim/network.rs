@@ -6,7 +6,7 @@ use failover::claims::{Destination, Source};
 use failover::probing::Probe;
 
 use crate::disk::Identity;
-use crate::faults::Kind;
+use crate::faults::{Kind, OF_A_PORT};
 use crate::paths::Message;
 use crate::process::Task;
 use crate::site::{self, Bfd, EXTERNAL, HOSTS, Layout, VOTERS};
@@ -59,8 +59,8 @@ impl World {
     pub(crate) fn are_in_contact(&self, one: usize, other: usize) -> bool {
         let by_management =
             self.management_passes(one, other) && self.management_passes(other, one);
-        let by_trunk =
-            self.plan.layout != Layout::Mlag && self.has_trunk(one) && self.has_trunk(other);
+        let has_port = |host| self.has_trunk(host) && !self.has(host, &OF_A_PORT);
+        let by_trunk = self.plan.layout != Layout::Mlag && has_port(one) && has_port(other);
         self.has_underlay(one) && self.has_underlay(other)
             || self.share_key(one, other) && (by_management || by_trunk)
     }

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use bridge_model::types::{Name, VlanId};
+use failover::claims::{Received, Source};
 use failover::gateway::{Gateway, Host};
-use failover::probing::{Action, Counters, Event, Probe, Prober, Readings, Report, Sighting};
+use failover::probing::{Action, Counters, Event, Probe, Prober, Report, Sighting};
 
 use crate::faults::Kind;
 use crate::site;
@@ -40,6 +41,21 @@ impl Probes {
         self.prober.handle(now, Event::Probe(&self.trunk, probe));
     }
 
+    pub(crate) fn record_claims(
+        &mut self,
+        now: Duration,
+        gateway: &Gateway,
+        claims: &[(Source, Received)],
+    ) {
+        for (source, received) in claims {
+            if let Source::Trunk(trunk, vid) = source
+                && gateway.claims().is_current(received)
+            {
+                self.prober.handle(now, Event::Claim(trunk, *vid, &received.claim));
+            }
+        }
+    }
+
     pub(crate) fn record_report(&mut self, now: Duration, report: Report) {
         self.prober.handle(now, Event::Report(report));
     }
@@ -59,11 +75,7 @@ impl Probes {
         if !self.prober.is_due(now) {
             return Vec::new();
         }
-        let readings = Readings {
-            timing: gateway.timing(),
-            counters: [(self.trunk.clone(), self.counters)].into(),
-            covers: self.prober.covers(gateway),
-        };
+        let readings = self.prober.readings(gateway, [(self.trunk.clone(), self.counters)].into());
         self.prober.handle(now, Event::Round(&readings))
     }
 }
@@ -71,7 +83,8 @@ impl Probes {
 impl World {
     /// Whether the switch accepts frames from the host on `port`.
     pub(crate) fn port_takes(&self, port: usize, vlan: usize) -> bool {
-        !self.has(port, &[Kind::PortDead, Kind::PortMute]) && self.port_carries(port, vlan)
+        !self.has(port, &[Kind::PortDead, Kind::PortMute])
+            && self.port_carries(port, vlan, Kind::PrunedMute)
     }
 
     /// Whether the switch delivers to `port` the frames from `from`, which is a host's port or the server's.
@@ -80,11 +93,11 @@ impl World {
             from < site::HOSTS && [from, port].iter().any(|one| self.has(*one, &[Kind::Apart]));
         !self.has(port, &[Kind::PortDead, Kind::PortDeaf])
             && !is_apart
-            && self.port_carries(port, vlan)
+            && self.port_carries(port, vlan, Kind::PrunedDeaf)
     }
 
-    fn port_carries(&self, port: usize, vlan: usize) -> bool {
-        vlan != PRUNED || !self.has(port, &[Kind::Pruned])
+    fn port_carries(&self, port: usize, vlan: usize, one_way: Kind) -> bool {
+        vlan != PRUNED || !self.has(port, &[Kind::Pruned, one_way])
     }
 
     /// The conditions that trunk probes raise on a host.

@@ -7,7 +7,7 @@ use crate::faults::Kind::{
     OldDisk, Pause, Refound, Remove, Stop, TornDisk, Trunk, TrunkSwitch, UnderlayDeaf,
     UnderlayMute, UnderlaySwitch,
 };
-use crate::faults::{Class, Expectation, Fault, Kind, Plan, Trigger};
+use crate::faults::{Class, Expectation, Fault, Kind, OF_A_PORT, PORT_FOUND, Plan, Trigger};
 use crate::site::{Arbitration, Bfd, HOSTS, Layout, WITNESS};
 use crate::support::{MS, Random};
 
@@ -47,6 +47,7 @@ impl<'a> Script<'a> {
             Class::Forgery | Class::ForgeryAndOther => script.forgery(),
             Class::SilentUnderlay | Class::SilentUnderlayAndOther => script.silent_underlay(),
             Class::EquallySilent => script.equally_silent(),
+            Class::Port | Class::PortAndOther => script.port(),
             _ => {}
         }
         // Expect no forwarding from a full clone without a witness: the clone replaces a gateway that stays silent, and
@@ -349,6 +350,20 @@ impl<'a> Script<'a> {
         self.wait(500, 1500);
         for fault in faults {
             self.end(fault);
+        }
+    }
+
+    fn port(&mut self) {
+        self.maybe_two_boxes();
+        self.plan.has_probes = self.maybe();
+        let port = self.begin(&OF_A_PORT, self.one);
+        if self.plan.class == Class::PortAndOther {
+            self.wait(0, PORT_FOUND);
+            (0..2).for_each(|_| self.then_any(&OF_A_GATEWAY));
+        }
+        if self.maybe() {
+            self.wait(0, 2 * PORT_FOUND);
+            self.end(port);
         }
     }
 

@@ -141,7 +141,7 @@ pub(crate) fn topology(plan: &Plan, now: u64, gateways: &[usize]) -> Arc<Topolog
 }
 
 fn text(plan: &Plan, now: u64, gateways: &[usize]) -> String {
-    let (layout, timers, probes) = (plan.layout, plan.timers_at(now), plan.class.has_probes());
+    let (layout, timers, probes) = (plan.layout, plan.timers_at(now), plan.has_probes);
     let [a, b] = vids();
     // Unlinked VIDs get leases too.
     let allowed = format!("{a}, {b}, 4000-4002");

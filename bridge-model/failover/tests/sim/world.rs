@@ -13,7 +13,7 @@ use failover::member::Failed;
 use crate::cluster::Cluster;
 use crate::data_plane::DataPlane;
 use crate::disk::Disk;
-use crate::faults::{Class, Fault, Kind, POWER_OFF, Plan};
+use crate::faults::{Class, Fault, Kind, PORT_FOUND, POWER_OFF, Plan};
 use crate::forwarders::Forwarders;
 use crate::paths::Message;
 use crate::process::{Io, Output, Process, Task};
@@ -369,7 +369,11 @@ impl World {
         self.send(vlan, source, destination);
         // With trunk probes, keep sending for longer: locating a faulty switch port needs other traffic for as long as
         // the fault lasts.
-        let lasts = if self.plan.class.has_probes() { 4400 } else { 2600 };
+        let lasts = match self.plan.class {
+            class if class.is_about_a_port() => 4400 + PORT_FOUND,
+            class if class.has_probes() => 4400,
+            _ => 2600,
+        };
         if self.now < self.plan.last_change() + self.plan.scaled(lasts) {
             let pause = if self.plan.class.is_about_leases() { 2 } else { 6 };
             self.soon(0, self.plan.scaled(pause), SimEvent::Traffic);

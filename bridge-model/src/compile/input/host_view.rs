@@ -10,7 +10,7 @@ use crate::assignment::{Assignment, Assignments, DfPair};
 use crate::catalog::reason::DropReason;
 use crate::election;
 use crate::reuse::Quarantine;
-use crate::topology::{LinkAttachment, LinkKey, Topology, VlanSet};
+use crate::topology::{LinkAttachment, LinkKey, Topology, TrunkPort, VlanSet};
 use crate::types::{InterfaceId, MacAddr, Name, NodeId, VlanId};
 
 /// Whether a device has carrier.
@@ -115,9 +115,11 @@ pub struct HostView {
     pub lags_up: BTreeSet<Name>,
     /// The MLAGs that this host is about to leave. It still accepts their frames, but sends through the other hosts.
     pub lags_left: BTreeSet<Name>,
-    /// Trunks whose switch port passes nothing, according to trunk probes. They count as having no carrier, but still
-    /// accept control frames.
+    /// Trunks whose switch port passes nothing. In mode `lease` they count as having no carrier, but still accept control
+    /// frames. In mode `stp-transparent` they stay a cable, and the host gives up its VLANs.
     pub withdrawn_trunks: BTreeSet<Name>,
+    /// The VLANs that the switch port of a trunk lacks. The host's other trunks come first for them.
+    pub withdrawn_vids: BTreeMap<Name, VlanSet>,
     /// The parts of the site that exceed a limit of this host.
     pub left_out: LeftOut,
     /// The ports and VIDs blocked by loop detection, BPDU guard or root guard. No other trunk replaces a blocked one,
@@ -190,6 +192,7 @@ impl HostView {
             lags_up: BTreeSet::new(),
             lags_left: BTreeSet::new(),
             withdrawn_trunks: BTreeSet::new(),
+            withdrawn_vids: BTreeMap::new(),
             left_out: LeftOut::default(),
             blocked: BTreeMap::new(),
             fabric: Arc::default(),
@@ -199,6 +202,18 @@ impl HostView {
     /// Whether the flows to an external VTEP avoid the underlay link with this port name.
     pub fn avoids(&self, tunnel: &Name, link: &Name) -> bool {
         self.avoided_links.get(tunnel).is_some_and(|links| links.contains(link))
+    }
+
+    /// Elects the one of this host's usable `trunks` that forwards `vid` in mode `lease`.
+    pub fn elect_trunk<'a>(
+        &self,
+        vid: VlanId,
+        trunks: impl Iterator<Item = &'a TrunkPort> + Clone,
+    ) -> Option<&'a Name> {
+        let passes = |trunk: &&TrunkPort| {
+            !self.withdrawn_vids.get(&trunk.name).is_some_and(|vids| vids.contains(vid))
+        };
+        election::trunk(vid, trunks.clone().filter(passes)).or_else(|| election::trunk(vid, trunks))
     }
 
     /// The ID of the interface `name`.

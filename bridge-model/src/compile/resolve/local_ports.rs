@@ -10,7 +10,6 @@ use crate::compile::failover::DfRoles;
 use crate::compile::input::{Blocked, HostView, Link};
 use crate::compile::numbering::Domain;
 use crate::compile::output::Note;
-use crate::election;
 use crate::topology::{
     AccessPort, Binding, Bridge, GatewayBridge, Index, Kind, Lag, LinkKey, ObjectRef,
     RedundancyMode, Topology, TrunkPort, VlanLink, VlanSet,
@@ -31,7 +30,7 @@ pub(crate) struct LocalTrunk<'a> {
     pub(crate) carried: VlanSet,
     /// Whether the trunk and its gateway bridge are administratively up.
     pub(crate) is_up: bool,
-    /// Whether the trunk is up, has carrier and is not withdrawn by trunk probes.
+    /// Whether the trunk is up, has carrier and is not withdrawn.
     pub(crate) is_usable: bool,
     /// The VIDs that the trunk may forward between the physical network and their bridges.
     pub(crate) forwards: VlanSet,
@@ -145,6 +144,8 @@ impl<'a> Local<'a> {
                     || local.has_carrier(interface),
                     |lag| view.lags_up.contains(&lag.name),
                 );
+                let is_withdrawn = gateway.mode == RedundancyMode::Lease
+                    && view.withdrawn_trunks.contains(&trunk.name);
                 local.trunks.push(LocalTrunk {
                     trunk,
                     gateway,
@@ -153,7 +154,7 @@ impl<'a> Local<'a> {
                     lag,
                     carried: topology.carried_vids(trunk),
                     is_up,
-                    is_usable: is_up && has_carrier && !view.withdrawn_trunks.contains(&trunk.name),
+                    is_usable: is_up && has_carrier && !is_withdrawn,
                     forwards: VlanSet::default(),
                     accepts: VlanSet::default(),
                     floods: VlanSet::default(),
@@ -301,7 +302,7 @@ impl<'a> Local<'a> {
                         .iter()
                         .filter(|other| other.carried.contains(*vid))
                         .map(|other| other.trunk);
-                    election::trunk(*vid, candidates) == Some(&local.trunk.name)
+                    self.view.elect_trunk(*vid, candidates) == Some(&local.trunk.name)
                 }
                 RedundancyMode::StpTransparent | RedundancyMode::Mlag => true,
             };

@@ -213,6 +213,7 @@ pub(crate) fn has_same_structure(old: Inputs<'_>, site: &Topology, view: &HostVi
         lags_up,
         lags_left,
         withdrawn_trunks,
+        withdrawn_vids,
         verdicts: _,
         left_out,
         peers_down: _,
@@ -233,6 +234,7 @@ pub(crate) fn has_same_structure(old: Inputs<'_>, site: &Topology, view: &HostVi
         && (lags_up, lags_left) == (&view.lags_up, &view.lags_left)
         && *left_out == view.left_out
         && (passed_over, withdrawn_trunks) == (&view.passed_over, &view.withdrawn_trunks)
+        && *withdrawn_vids == view.withdrawn_vids
         && old_leases == new_leases
 }
 

@@ -9,7 +9,6 @@ use super::planned_port::{Egress, PlannedPort, PlannedStandby};
 use crate::compile::numbering::{BridgePortKey, Domain, trunk_port_key};
 use crate::compile::output::TUNNEL_GROUP;
 use crate::compile::resolve::{Local, LocalTrunk};
-use crate::election;
 use crate::topology::{LinkKey, MacPolicy, RedundancyMode};
 use crate::types::Name;
 
@@ -86,7 +85,7 @@ fn takeover_trunks<'l, 'a>(local: &'l Local<'a>, key: &LinkKey) -> Vec<&'l Local
         trunk.is_usable && trunk.gateway.name == key.gateway_bridge && trunk.trunk.allows(key.vid)
     };
     let mut trunks: Vec<_> = local.trunks.iter().filter(is_eligible).collect();
-    let winner = election::trunk(key.vid, trunks.iter().map(|trunk| trunk.trunk));
+    let winner = local.view.elect_trunk(key.vid, trunks.iter().map(|trunk| trunk.trunk));
     trunks.retain(|trunk| {
         let is_elected = match trunk.gateway.mode {
             RedundancyMode::Lease => winner == Some(&trunk.trunk.name),

@@ -1,0 +1,51 @@
+//! Sums up the endpoints' findings by host, for the gateway.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bridge_model::topology::VlanSet;
+use bridge_model::types::Name;
+
+use super::endpoint::Endpoint;
+
+/// What the continuity checks show of this host and its siblings, by gateway bridge and host. A host without a fault has
+/// no entry.
+pub type Faults = BTreeMap<(Name, Name), HostFault>;
+
+/// The fault of one host's trunks on one gateway bridge.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct HostFault {
+    /// The VLANs that the host has withdrawn on one trunk and can use on no other.
+    pub withdrawn: VlanSet,
+    /// For how long no signal has passed between this host and the sibling.
+    pub silence: Option<Duration>,
+}
+
+pub(super) fn faults<'a>(
+    now: Duration,
+    here: &Name,
+    endpoints: impl Iterator<Item = &'a Endpoint>,
+) -> Faults {
+    let mut hosts: BTreeMap<(Name, Name), (HostFault, VlanSet)> = BTreeMap::new();
+    for endpoint in endpoints {
+        let mut add = |host: &Name, in_use: Option<&VlanSet>, withdrawn: &VlanSet, silence| {
+            let key = (endpoint.plan.gateway_bridge.clone(), host.clone());
+            let new = || (HostFault { silence, ..HostFault::default() }, VlanSet::default());
+            let (fault, usable) = hosts.entry(key).or_insert_with(new);
+            fault.withdrawn.add(withdrawn);
+            fault.silence = fault.silence.min(silence);
+            usable.add(&in_use.map(|vids| vids.difference(withdrawn)).unwrap_or_default());
+        };
+        let in_use = (!endpoint.is_withdrawn()).then_some(&endpoint.plan.vids);
+        add(here, in_use, &endpoint.withdrawn_vids(), None);
+        for path in endpoint.paths.iter().filter(|path| path.peer.host != *here) {
+            let Some(report) = path.report() else { continue };
+            let in_use = (!report.is_withdrawn).then_some(&path.peer.shared);
+            add(&path.peer.host, in_use, &report.vlans.withdrawn, path.silence(now));
+        }
+    }
+    let faults = hosts.into_iter().map(|(key, (fault, usable))| {
+        (key, HostFault { withdrawn: fault.withdrawn.difference(&usable), ..fault })
+    });
+    faults.filter(|(_, fault)| *fault != HostFault::default()).collect()
+}
