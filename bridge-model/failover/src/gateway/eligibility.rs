@@ -11,8 +11,8 @@ use bridge_model::topology::{Binding, TrunkPort};
 use bridge_model::types::Name;
 
 use super::{Action, Gateway, Host};
-use crate::Timing;
 use crate::member::Order;
+use crate::{Timing, Vids};
 
 /// The most that one pause between two checks of the underlay adds to its silence. A stalled host asks nothing, so it
 /// cannot miss an answer.
@@ -111,6 +111,10 @@ pub(super) struct Uplink {
 }
 
 impl Uplink {
+    const fn works(&self) -> bool {
+        self.lost_since.is_none() && self.silent_for.is_zero()
+    }
+
     pub(super) const fn new(started: Duration) -> Self {
         let (detected, in_effect) = (Link::Up, Link::Up);
         Self {
@@ -153,6 +157,7 @@ impl Gateway {
 
     pub(super) fn follow_underlay(&mut self, now: Duration, underlay: Underlay<'_>) {
         let Underlay { carrier, peers, is_answered, reach, controller } = underlay;
+        let had_underlay = self.uplink.works();
         self.update_resume_timer(now);
         self.time_silence(now, if carrier == Link::Up { reach } else { Reach::Unknown });
         // A peer without BFD always counts as up, so it proves nothing.
@@ -185,6 +190,11 @@ impl Gateway {
         }
         if std::mem::replace(&mut uplink.hold, hold) != hold {
             self.actions.push(Action::HoldLags(hold));
+        }
+        if self.uplink.works() && !had_underlay {
+            // Announcements of this host's VMs were lost meanwhile, and without BFD no tunnel comes up to repeat them.
+            let elsewhere = self.unannounced.clone();
+            self.announce_moved(now, &Vids::new(), &elsewhere);
         }
     }
 

@@ -329,10 +329,10 @@ impl Gateway {
         std::mem::take(&mut self.actions)
     }
 
-    /// The timers of the current assignment.
+    /// The timers of the current assignment or, without one, of the site.
     pub fn timing(&self) -> Timing {
         let timers = self.assignments.as_ref().map(|known| known.current().failover);
-        Timing::of(timers.unwrap_or_default())
+        timers.map_or_else(|| self.claims.timing(), Timing::of)
     }
 
     /// Whether a change is waiting for a compile.

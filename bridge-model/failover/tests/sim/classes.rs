@@ -25,6 +25,8 @@ const RARE: &[(Class, u64)] = &[
     (Class::TwoDrains, 365),
     (Class::Switchover, 372),
     (Class::Retimed, 496),
+    (Class::SilentUnderlay, 395),
+    (Class::SilentUnderlayAndOther, 571),
 ];
 
 fn check(class: Class) {
