@@ -31,6 +31,7 @@ const FILES: &[&str] = &[
     "v1/tokens",
     "v1/trace",
     "v1/underlay",
+    "v1/verdict",
     "cluster/v1/log",
     "cluster/v1/peer",
     "cluster/v1/relay",
@@ -72,5 +73,18 @@ fn main() -> Result<(), Box<dyn Error>> {
         // Emit default values too, so that a script finds `difference` or `programmed` even when it is 0 or false.
         .emit_fields()
         .build(&[".sluice.v1"])?;
+    let json = out.join("sluice.v1.serde.rs");
+    let lines: Vec<String> = fs::read_to_string(&json)?.lines().map(open_enum).collect();
+    fs::write(json, lines.join("\n"))?;
     Ok(())
+}
+
+/// Replaces the line with which a generated serializer refuses an unknown enum value; see `src/open_enum.rs`.
+fn open_enum(line: &str) -> String {
+    match line.rsplit_once(")))") {
+        Some((call, rest)) if call.contains("\"Invalid variant {}\"") => {
+            format!(".or_number::<S::Error>(){rest}")
+        }
+        _ => line.to_owned(),
+    }
 }

@@ -47,6 +47,9 @@ use crate::output::Progress;
 /// Maximum gRPC message size, equal to the largest response that a daemon sends.
 const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
+/// Tells the daemon that this client can print enum values that it does not know.
+const USER_AGENT: &str = concat!("sluice/", env!("CARGO_PKG_VERSION"));
+
 /// Start of the TLS error message for an untrusted peer certificate.
 const UNTRUSTED_PEER: &str = "invalid peer certificate";
 
@@ -392,13 +395,15 @@ async fn open(endpoint: &str, tls: &Tls) -> Result<Result<Channel, TransportErro
             async move { UnixStream::connect(path).await.map(TokioIo::new) }
         });
         // The URI's host is never resolved: the connector above ignores it.
-        let target = Endpoint::from_static("http://localhost");
+        let target = Endpoint::from_static("http://localhost").user_agent(USER_AGENT);
+        let target = target.map_err(|error| refuse(error.to_string()))?;
         return Ok(target.connect_with_connector(connector).await);
     }
     if endpoint.starts_with('/') {
         return Err(refuse(format!("for a socket write unix:{endpoint}")));
     }
-    let target = Endpoint::from_shared(endpoint.to_owned());
+    let target =
+        Endpoint::from_shared(endpoint.to_owned()).and_then(|it| it.user_agent(USER_AGENT));
     let target = target.map_err(|error| refuse(error.to_string()))?;
     if !endpoint.starts_with("https:") {
         return Err(refuse("the API requires TLS over the network: use https://".to_owned()));

@@ -13,7 +13,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use bridge_model::catalog::condition::Reason;
+use bridge_model::catalog::condition::{Reason, Severity};
 use bridge_model::preflight::lint::{Line, Lint};
 use bridge_model::replicated::{MAX_ADDRESSES, MemberRole, Replicated, WallTime};
 use bridge_model::text::escape_lines;
@@ -27,7 +27,7 @@ use proto::v1::{self, ErrorReason};
 use tokio::signal::unix::{SignalKind, signal};
 use tonic::service::Routes;
 
-use crate::api::{Api, Listener, LocalHost, VlanFault, condition};
+use crate::api::{Api, Listener, LocalHost, condition};
 use crate::control_socket::{self, SocketError};
 use crate::host::{Cluster, Options};
 use crate::metrics::{self, MemberMetrics, Scrape};
@@ -226,7 +226,9 @@ impl LocalHost for Witness {
     }
 
     fn conditions(&self) -> Vec<v1::Condition> {
-        VlanFault::all(&self.cluster.coverage()).into_iter().map(Into::into).collect()
+        let all = self.cluster.coverage().conditions().into_iter();
+        let faults = all.filter(|one| one.reason.severity() > Severity::Info);
+        faults.map(|one| condition(one.reason, one.object(), one.message)).collect()
     }
 
     fn conditions_of(&self, objects: &[ObjectRef]) -> Vec<v1::Condition> {

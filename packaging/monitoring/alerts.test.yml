@@ -78,6 +78,22 @@ tests:
           - {labels: '{alertname="SluiceVlansDown"}', value: 1}
           - {labels: '{alertname="SluiceVlansDuplicated"}', value: 1}
 
+  - name: VLANs in doubt alert only if no member knows better
+    interval: 1m
+    input_series:
+      - series: 'sluice_vlans_unknown{job="sluice", instance="a", host="gw-a", gateway_bridge="gw"}'
+        values: 3x8
+      - series: 'sluice_vlans_unknown{job="sluice", instance="b", host="gw-b", gateway_bridge="gw"}'
+        values: 0x3 3x4
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 3m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{alertname="SluiceVlansUnknown"}', value: 1}
+
   - name: a member that is cut off does not blame the others
     interval: 1m
     input_series:

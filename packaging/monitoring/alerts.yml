@@ -115,7 +115,7 @@ groups:
         expr: max without (instance, host) (sluice_vlans_down) > 0
         labels: {severity: critical}
         annotations:
-          summary: "VLANs of {{ $labels.gateway_bridge }} have no forwarder"
+          summary: "VLANs of {{ $labels.gateway_bridge }} are down"
           description: No frame passes between them and their bridges.
           commands: |
             sluice cluster status
@@ -130,6 +130,17 @@ groups:
           commands: |
             sluice cluster status
             sluice explain VLANS_DUPLICATED
+
+      # A member that is cut off knows nothing, so all members must agree.
+      - alert: SluiceVlansUnknown
+        expr: min without (instance, host) (sluice_vlans_unknown) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "VLANs of {{ $labels.gateway_bridge }} may be down"
+          description: Their probes are lost, or their forwarder reaches no peer or does not report.
+          commands: |
+            sluice status --all-hosts
 
       - alert: SluiceFailover
         expr: increase(sluice_takeovers_total{cause="failure"}[10m]) > 0
@@ -304,7 +315,7 @@ groups:
         expr: |
           sluice_condition{severity="warning", cause="",
             code!~"MEMBER_SILENT|HEARTBEAT_PATH_LOST|CERTIFICATE_EXPIRING|LAG_MEMBER_OUT|STATION_FLAPPING|PATH_MTU",
-            code!~"DISK_LOW|DISK_FAILING|MEMBER_STORE_UNAVAILABLE"}
+            code!~"DISK_LOW|DISK_FAILING|MEMBER_STORE_UNAVAILABLE|WORKER_STALLED|VLANS_DOWN|VLANS_DUPLICATED|VLANS_WAITING"}
         for: 5m
         labels: {severity: warning}
         annotations:

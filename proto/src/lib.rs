@@ -11,6 +11,7 @@ pub mod failure;
 pub mod field;
 pub mod limits;
 pub mod messages;
+mod open_enum;
 mod released;
 pub mod replicated;
 pub mod resource;
@@ -28,6 +29,8 @@ pub mod resource;
 )]
 mod sluice {
     pub mod v1 {
+        use crate::open_enum::OrNumber as _;
+
         tonic::include_proto!("sluice.v1");
         include!(concat!(env!("OUT_DIR"), "/sluice.v1.serde.rs"));
     }

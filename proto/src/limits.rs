@@ -23,6 +23,9 @@ pub const ANSWER_BYTES_HEADER: &str = "sluice-max-answer-bytes";
 /// The largest response limit that a client can request.
 pub const LARGEST_ANSWER_BYTES: usize = 64 << 20;
 
+/// The metadata key of a refused drain that is worth repeating. Its value says what the drain waits for.
+pub const AWAITED_KEY: &str = "awaited";
+
 /// The request header in which a client names the member that should respond. The response echoes it.
 pub const HOST_HEADER: &str = "sluice-host";
 

@@ -17,7 +17,7 @@
 //!   cover what leases cannot.
 //!
 //! [`probing::Prober`] finds trunks that have carrier and pass nothing, [`switchover::Relay`] handles single frames
-//! during a switchover, [`spof`] finds single points of failure, [`coverage`] finds VLANs with no forwarder or with two,
+//! during a switchover, [`spof`] finds what would prevent a fail-over, [`coverage`] gives each VLAN its verdict,
 //! [`readiness`] says whether frames pass on a VLAN link, [`rebalance`] spreads the VLANs on request,
 //! and [`Timing`] holds the timers.
 //!

@@ -53,7 +53,7 @@ macro_rules! conditions {
                 match self { $(Self::$variant => $word),* }
             }
 
-            /// The severity of the condition.
+            /// The severity of the condition. An error is shown as a warning while its frames take another way.
             pub const fn severity(self) -> Severity {
                 match self { $(Self::$variant => Severity::$severity),* }
             }
@@ -139,10 +139,10 @@ conditions! {
         remedy: "See `sluice cluster status`. Start the missing members, and allow UDP between them on the cluster port. If they stay down, run `sluice cluster forward-alone` on the surviving gateway.",
         details: "A gateway that needs a lease reports this after three seconds without one, and shows for how long. Any host that cannot reach a majority of the arbiters also reports this.";
     VlansDown = "VLANS_DOWN", Error,
-        meaning: "No gateway forwards some linked VLANs, going by what the gateways report of their workers.",
+        meaning: "Some linked VLANs have no forwarder, or its switch port does not pass them, or a change has left them on no trunk.",
         effect: "No frame passes between these VLANs and their bridges. In mode `mlag` known unicast may still pass.",
-        remedy: "`sluice status --all-hosts` shows what keeps each gateway from forwarding.",
-        details: "Every member raises this after three seconds, plus what the lease exceeds 20 ms by. A VLAN that is administratively down or on no trunk does not count. See \"Which VLANs are forwarded\" in docs/operate/monitoring.md.";
+        remedy: "Repair what the message names; `sluice status --all-hosts` shows more. If the VLANs are no longer needed, delete their links or set `admin: down` on their bridges.",
+        details: "Every member raises this after three seconds, plus what the lease exceeds 20 ms by. A VLAN that is administratively down or has never had a trunk does not count. See \"Which VLANs are forwarded\" in docs/operate/monitoring.md.";
     VlansDuplicated = "VLANS_DUPLICATED", Error,
         meaning: "Several gateways of the site forward the same VLANs.",
         effect: "Flooded frames arrive twice or loop, and unicast is lost as MACs flap.",
@@ -152,7 +152,7 @@ conditions! {
         meaning: "The gateways that should forward some VLANs are missing, drained or without a working trunk, and no other gateway may replace them.",
         effect: "No gateway forwards these VLANs, unless the missing host is running and merely cannot reach the cluster.",
         remedy: "Bring the host or its trunk back, or return a drained host to service (`sluice undrain NAME`). If the host is off, run `sluice cluster forward-alone` on the surviving gateway. If it is gone for good, delete its trunks or set `admin: down` on them.",
-        details: "With three or more members that may vote, this means that no gateway with a trunk for these VLANs is available. With fewer nobody replaces a gateway that has crashed (NO_FAILOVER), and the message names that gateway.";
+        details: "It comes with VLANS_DOWN. With three or more members that may vote, no gateway with a trunk for these VLANs is available. With fewer nobody replaces a gateway that has crashed (NO_FAILOVER), and the message names that gateway.";
     NotProgrammed = "NOT_PROGRAMMED", Error,
         meaning: "A worker has not loaded the newest forwarding tables.",
         effect: "This worker still forwards with the configuration from before the last change.",
@@ -444,7 +444,7 @@ conditions! {
         meaning: "A VLAN has a single point of failure: the loss of one host, one trunk, one arbiter or one network of the heartbeats would stop it.",
         effect: "None yet.",
         remedy: "Give these VLANs a trunk on another gateway, or bring back what is missing or drained. For a second heartbeat path, put the gateways into one tunnel zone.",
-        details: "The message names the VLANs and the failure. A host that is drained or silent, or whose trunk is down, does not count as a second path. The condition is not raised in a cluster with only one gateway.";
+        details: "The message names the VLANs and the failure. A host that is drained or silent, or whose trunks do not pass the VLAN, does not count as a second path. The condition is not raised in a cluster with only one gateway.";
     TrunkUnmonitored = "TRUNK_UNMONITORED", Info,
         meaning: "Trunks that could replace each other are checked only for carrier: a host has several, and they have neither trunk probes nor LACP.",
         effect: "None yet. If a switch port keeps its link up and passes nothing, the VLANs of its trunk stop without a fail-over or an alarm.",
@@ -499,6 +499,19 @@ conditions! {
         meaning: "A port, or the bridge or gateway bridge that it belongs to, is administratively down.",
         effect: "The port carries no traffic, as configured.",
         remedy: "Set `admin: up` on the object to use it.";
+}
+
+impl Reason {
+    /// The errors under which forwarding goes on, so that a host is DEGRADED by them and not FAILED.
+    pub const LOSSLESS: [Self; 7] = [
+        Self::AccountingDifference,
+        Self::SiteRefused,
+        Self::NodeFileRefused,
+        Self::StoreUnavailable,
+        Self::LogDiverged,
+        Self::CertificateExpired,
+        Self::NoLeader,
+    ];
 }
 
 #[cfg(test)]

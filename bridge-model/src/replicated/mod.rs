@@ -23,7 +23,6 @@ mod scope;
 mod site;
 mod tokens;
 mod version;
-mod waiting;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,7 +32,7 @@ pub use command::{
     Action, Answer, Author, Change, Changed, Command, Edit, Etag, Preconditions, Presence, Refusal,
     RequestId,
 };
-pub use drain::{Drain, Drill, VlanPath, Vlans};
+pub use drain::{Drain, Drill, Vlans};
 pub use history::{Cause, History, HistoryTruncated, Record};
 pub use members::{ClusterId, Member, MemberRole, Members};
 pub use requests::{AnsweredRequest, Outcome, Requests};
@@ -44,7 +43,6 @@ pub use rotation::{
 pub use scope::Scope;
 pub use tokens::{ApiRole, BadToken, Purpose, Token, TokenDigest, Tokens};
 pub use version::LogVersion;
-pub use waiting::Waiting;
 
 // The types that commands are made of.
 pub use crate::topology::{Annotated, Object, ObjectChange};
@@ -118,6 +116,12 @@ pub struct Replicated {
 }
 
 impl Replicated {
+    /// Whether this is a standalone host, which no other host can join yet. Members have keys only after
+    /// `sluice cluster init`.
+    pub fn is_standalone(&self) -> bool {
+        self.members.iter().all(|member| member.key == [0; 32])
+    }
+
     /// Applies a command. `index` is its log index, which must be higher than all previous ones.
     ///
     /// A retried request gets its original response, even if that was a refusal. While a commit-confirmed change is

@@ -1,8 +1,10 @@
 //! `sluice drops`: drop counts with reasons and sample frames, and the frame accounting.
 
+use std::collections::HashMap;
 use std::fmt::Write as _;
 use std::io::Write;
 
+use bridge_model::text::abridge;
 use proto::v1::{
     Accounting, AccountingLine, Drop, GetAccountingRequest, ListDropsRequest, ListDropsResponse,
     UnknownVlan,
@@ -10,7 +12,7 @@ use proto::v1::{
 use serde::Serialize;
 
 use super::clear;
-use super::hosts::{self, Body, View};
+use super::hosts::{self, Body, HostResult, NO_ANSWER, View};
 use crate::args::Drops;
 use crate::client::Client;
 use crate::exit::Exit;
@@ -19,6 +21,9 @@ use crate::output::{Colour, Format, Output, Table, Tone, grouped, rate, utc_time
 
 /// Maximum number of unknown VLANs listed per trunk, except with `-o wide`.
 const VLANS_SHOWN: usize = 20;
+
+/// Maximum number of ports named in a row that stands for several.
+const PORTS_SHOWN: usize = 2;
 
 /// Output of `drops`.
 #[derive(Debug, Serialize)]
@@ -46,6 +51,7 @@ pub(super) async fn run<W: Write>(
         };
         return hosts::show(client, &given.hosts, out, read).await;
     }
+    let by_port = wide || given.reason.is_some();
     let request = ListDropsRequest {
         reason: given.reason.unwrap_or_default(),
         port: given.port.unwrap_or_default(),
@@ -57,10 +63,60 @@ pub(super) async fn run<W: Write>(
         let value = Answer { drops, clear_time, accounting: read_accounting(host).await? };
         let mut names: Vec<String> = value.drops.iter().map(|drop| drop.reason.clone()).collect();
         names.dedup();
-        let body = Body::Text(text(&value, wide, colour));
+        let rows =
+            if by_port { value.drops.clone() } else { by_cause(value.drops.iter().cloned()) };
+        let body = Body::Text(rows_text(&rows, wide, colour) + &footer(&value, colour));
         Ok(View { value, names, body, exit: Exit::Ok })
     };
-    hosts::show(client, &given.hosts, out, read).await
+    if by_port || !given.hosts.all_hosts {
+        return hosts::show(client, &given.hosts, out, read).await;
+    }
+    let answers = hosts::skip_not_found(hosts::query_all(client, read).await?)?;
+    hosts::report_all(&answers, site_text(&answers, colour), out)
+}
+
+/// Sums the drops that have the same reason and remedy. A row keeps the first sample.
+fn by_cause(drops: impl IntoIterator<Item = Drop>) -> Vec<Drop> {
+    let (mut rows, mut positions) = (Vec::<(Drop, Vec<String>)>::new(), HashMap::new());
+    for drop in drops {
+        let at = *positions.entry((drop.reason.clone(), drop.remedy.clone())).or_insert(rows.len());
+        let Some((row, ports)) = rows.get_mut(at) else {
+            let ports = vec![drop.port.clone()];
+            rows.push((drop, ports));
+            continue;
+        };
+        ports.push(drop.port);
+        row.frames += drop.frames;
+        row.frames_per_second += drop.frames_per_second;
+        row.sample = row.sample.take().or(drop.sample);
+        for vlan in drop.unknown_vlans {
+            match row.unknown_vlans.iter_mut().find(|known| known.vid == vlan.vid) {
+                Some(known) => known.frames += vlan.frames,
+                None => row.unknown_vlans.push(vlan),
+            }
+        }
+    }
+    let named = |ports: Vec<String>| abridge(ports.iter().filter(|it| !it.is_empty()), PORTS_SHOWN);
+    rows.into_iter().map(|(row, ports)| Drop { port: named(ports), ..row }).collect()
+}
+
+/// Formats one table for all hosts, and then the accounting of each.
+fn site_text(answers: &[HostResult<View<Answer>>], colour: Colour) -> String {
+    let (mut drops, mut footers) = (Vec::new(), String::new());
+    for HostResult { host, result } in answers {
+        let Ok(View { value, .. }) = result else {
+            _ = writeln!(footers, "{host}: {}", colour.paint(Tone::Bad, NO_ANSWER));
+            continue;
+        };
+        for drop in &value.drops {
+            let port =
+                if drop.port.is_empty() { String::new() } else { format!("{host}:{}", drop.port) };
+            drops.push(Drop { port, ..drop.clone() });
+        }
+        _ = write!(footers, "{host}: {}", footer(value, colour));
+    }
+    drops.sort_by_key(|drop| [Tone::Good, Tone::Warning].map(|it| tone(&drop.severity) == it));
+    rows_text(&by_cause(drops), false, colour) + &footers
 }
 
 async fn read_accounting(client: &Client) -> Result<Accounting, Failure> {
@@ -72,18 +128,19 @@ fn is_balanced(accounting: &Accounting) -> bool {
     lines.into_iter().all(|line| line.difference == 0)
 }
 
-fn text(answer: &Answer, wide: bool, colour: Colour) -> String {
-    let mut text = String::new();
-    if answer.drops.is_empty() {
-        text.push_str("no frame was dropped\n");
-    } else {
-        let drops = &answer.drops;
-        text += &table(drops, wide).decorated(
-            |row, line| colour.paint(tone(&drops[row].severity), line),
-            |row| detail(&drops[row], wide),
-        );
+fn rows_text(drops: &[Drop], wide: bool, colour: Colour) -> String {
+    if drops.is_empty() {
+        return "no frame was dropped\n\n".to_owned();
     }
-    text.push('\n');
+    let text = table(drops, wide).decorated(
+        |row, line| colour.paint(tone(&drops[row].severity), line),
+        |row| detail(&drops[row], wide),
+    );
+    text + "\n"
+}
+
+fn footer(answer: &Answer, colour: Colour) -> String {
+    let mut text = String::new();
     if let Some(time) = &answer.clear_time {
         let counted = answer.drops.iter().filter(|drop| drop.frames > 0);
         let mut notes = clear::notes(counted.map(|drop| (&drop.port, drop.clear_time)));
@@ -215,4 +272,29 @@ fn accounting_text(accounting: &Accounting, colour: Colour) -> String {
     }
     _ = writeln!(text, "\n{}", equation(total, colour));
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn drops_with_one_reason_and_remedy_are_one_row() {
+        let drops =
+            [("a", "link"), ("b", "allow"), ("c", "link"), ("d", "link")].map(|(port, remedy)| {
+                Drop {
+                    port: port.to_owned(),
+                    remedy: remedy.to_owned(),
+                    frames: 2,
+                    unknown_vlans: vec![UnknownVlan { vid: 7, frames: 2, stacked: false }],
+                    ..Drop::default()
+                }
+            });
+
+        let rows = by_cause(drops);
+
+        let rows: Vec<_> =
+            rows.iter().map(|it| (&*it.port, it.frames, it.unknown_vlans[0].frames)).collect();
+        assert_eq!(rows, [("a, c and 1 more", 6, 6), ("b", 2, 2)]);
+    }
 }

@@ -1,5 +1,7 @@
 //! Groups conditions into findings: one per cause, with its consequences listed under it.
 
+pub(super) mod merged;
+
 use std::collections::HashMap;
 use std::fmt::Write as _;
 
@@ -50,7 +52,7 @@ pub(super) struct Finding<'a> {
     cause: &'a Condition,
     consequences: Vec<&'a Condition>,
     /// Highest severity among the cause and its consequences.
-    pub(super) severity: Severity,
+    severity: Severity,
 }
 
 /// Groups `conditions` into findings, keeping their worst-first order. Many unreachable peers form one finding, and so
@@ -151,7 +153,12 @@ mod tests {
 
     use super::*;
 
-    fn condition(severity: Severity, reason: &str, object: &str, cause: &str) -> Condition {
+    pub(super) fn condition(
+        severity: Severity,
+        reason: &str,
+        object: &str,
+        cause: &str,
+    ) -> Condition {
         let cause = cause.split_once(' ');
         Condition {
             severity: severity.into(),

@@ -98,7 +98,9 @@ pub(super) async fn show<T: Serialize, W: Write>(
 }
 
 /// Drops the hosts that lack the port or bridge named by a filter. Fails only if all hosts lack it.
-fn skip_not_found<T>(answers: Vec<HostResult<T>>) -> Result<Vec<HostResult<T>>, Failure> {
+pub(super) fn skip_not_found<T>(
+    answers: Vec<HostResult<T>>,
+) -> Result<Vec<HostResult<T>>, Failure> {
     let (lacking, concerned): (Vec<_>, Vec<_>) = answers.into_iter().partition(|answer| {
         answer.result.as_ref().is_err_and(|failure| failure.exit() == Exit::NotFound)
     });

@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use bridge_model::text::Quoted;
-use proto::v1::port::{Role, State};
+use proto::v1::port::Role;
 use proto::v1::{
     Counters, Interface, ListInterfacesRequest, ListInterfacesResponse, ListNeighborsRequest,
     ListNeighborsResponse, ListPortsRequest, ListPortsResponse, Neighbor, Port,
@@ -104,7 +104,7 @@ async fn read_ports(
     let table =
         if given.vlans { vlans(&value.ports) } else { ports(&value.ports, format == Format::Wide) };
     let cleared = clear::notes(value.ports.iter().map(|port| (&port.name, port.clear_time)));
-    let body = Body::Table(table.marking(&["link-down", "waiting"]).noting(cleared));
+    let body = Body::Table(table.marking(&["link-down", "waiting", "withdrawn"]).noting(cleared));
     Ok(View { value, names, body, exit: Exit::Ok })
 }
 
@@ -121,8 +121,12 @@ const fn role(role: Role) -> &'static str {
     }
 }
 
-fn state(state: State) -> String {
-    enum_word(state.as_str_name(), "STATE_")
+pub(super) fn state(port: &Port) -> String {
+    if port.withdrawn {
+        "withdrawn".to_owned()
+    } else {
+        enum_word(port.state().as_str_name(), "STATE_")
+    }
 }
 
 fn ports(ports: &[Port], wide: bool) -> Table {
@@ -162,7 +166,7 @@ fn ports(ports: &[Port], wide: bool) -> Table {
         let mut cells = vec![
             bare(&port.name),
             role(port.role()).to_owned(),
-            state(port.state()),
+            state(port),
             port.bridge.clone(),
             port.interface.clone(),
             rx_packets.to_string(),

@@ -7,9 +7,13 @@ use std::time::Duration;
 use bridge_model::replicated::Object;
 use bridge_model::topology::ControlPlane;
 use bridge_model::{preflight, site};
+use proto::failure::Failure as ApiFailure;
+use proto::limits::AWAITED_KEY;
 use proto::v1::{
-    DrainHostRequest, ExportRequest, ForwardAloneRequest, GetClusterRequest, UndrainHostRequest,
+    DrainHostRequest, DrainHostResponse, ExportRequest, ForwardAloneRequest, GetClusterRequest,
+    UndrainHostRequest,
 };
+use tokio::time::Instant;
 
 use super::confirm::is_interactive;
 use super::get;
@@ -22,6 +26,9 @@ use crate::output::{Output, Report, print_note, vid_ranges};
 
 /// The time that an operator at a terminal gets to cancel a drain that loses frames. A prompt would block scripts.
 const TIME_TO_CANCEL: Duration = Duration::from_secs(5);
+
+/// How long a drain waits for a backup. On its default timers, IEEE 802.1D opens a port within 50 s.
+const BACKUP_WAIT: Duration = Duration::from_secs(60);
 
 /// Moves a host's VLANs to other hosts; exit code 7 if it still forwards any.
 pub(super) async fn drain<W: Write>(
@@ -38,10 +45,8 @@ pub(super) async fn drain<W: Write>(
             tokio::time::sleep(TIME_TO_CANCEL).await;
         }
     }
-    let mut service = client.cluster();
-    let task = format!("drain {}", given.host);
-    let request = DrainHostRequest { name: given.host, force: given.force };
-    let answer = client.call(&task, service.drain_host(request)).await?;
+    let answer =
+        request_drain(client, DrainHostRequest { name: given.host, force: given.force }).await?;
     let name = &answer.name;
     let mut text = match answer.forwarded_vlans {
         0 => format!(
@@ -55,6 +60,32 @@ pub(super) async fn drain<W: Write>(
     }
     out.report(&Report { value: &answer, names: vec![name.clone()], text })?;
     Ok(if answer.forwarded_vlans == 0 { Exit::Ok } else { Exit::Timeout })
+}
+
+/// Repeats the request while the daemon says that a backup is on its way. The daemon waits before each refusal.
+async fn request_drain(
+    client: &Client,
+    request: DrainHostRequest,
+) -> Result<DrainHostResponse, Failure> {
+    let (mut service, task) = (client.cluster(), format!("drain {}", request.name));
+    let mut deadline = None;
+    loop {
+        let answer = client.call(&task, service.drain_host(request.clone())).await;
+        let Err(Failure::Api { status, .. }) = &answer else { return answer };
+        let awaited =
+            ApiFailure::from_status(status).and_then(|mut it| it.metadata.remove(AWAITED_KEY));
+        let Some(awaited) = awaited else { return answer };
+        let deadline = *deadline.get_or_insert_with(|| {
+            let seconds = BACKUP_WAIT.as_secs();
+            print_note(&format!(
+                "the other gateway passes no frames yet; waiting up to {seconds} s for {awaited}"
+            ));
+            Instant::now() + BACKUP_WAIT
+        });
+        if Instant::now() >= deadline {
+            return answer;
+        }
+    }
 }
 
 /// Returns a warning if a drain of `host` would lose frames. A failed read must not prevent the drain, whose response

@@ -4,11 +4,13 @@ use std::fmt::Write as _;
 use std::io::Write;
 
 use bridge_model::text::Escaped;
-use proto::v1::condition::Severity;
 use proto::v1::status::Health;
-use proto::v1::{Convergence, GetStatusRequest, PortCount, Status, Worker};
+use proto::v1::{
+    Convergence, ErrorReason, GetClusterRequest, GetStatusRequest, MemberRole, PortCount,
+    SiteVerdict, Status, Worker, cluster,
+};
 
-use super::findings::{Finding, findings};
+use super::findings::{Finding, findings, merged};
 use super::hosts::{self, Body, HostResult, NO_ANSWER, View};
 use crate::args::Hosts;
 use crate::client::Client;
@@ -27,10 +29,17 @@ pub(super) async fn run<W: Write>(
 ) -> Result<Exit, Failure> {
     let (wide, colour) = (out.format == Format::Wide, out.colour);
     let read = async |host: &Client| {
-        let value =
-            host.call("read the status", host.state().get_status(GetStatusRequest {})).await?;
+        let answer =
+            host.call("read the status", host.state().get_status(GetStatusRequest {})).await;
+        let (text, value) = match answer {
+            Ok(status) => (text(&status, colour, wide), status),
+            Err(failure) => {
+                let status = of_witness(host, &failure).await.ok_or(failure)?;
+                (witness_text(&status, colour), status)
+            }
+        };
         let names = vec![format!("hosts/{}", value.host)];
-        let body = Body::Text(text(&value, colour, wide));
+        let body = Body::Text(site_line(value.vlans.as_ref(), colour) + &text);
         let exit = if value.health() == Health::Ok { Exit::Ok } else { Exit::Problems };
         Ok(View { value, names, body, exit })
     };
@@ -39,6 +48,55 @@ pub(super) async fn run<W: Write>(
     }
     let answers = hosts::query_all(client, read).await?;
     hosts::report_all(&answers, site_text(&answers, colour, wide), out)
+}
+
+/// Returns the status of a witness, if that is why `GetStatus` failed. A witness knows only the cluster.
+async fn of_witness(host: &Client, failure: &Failure) -> Option<Status> {
+    let is_unserved = matches!(failure, Failure::Api { status, .. } if status.code() == tonic::Code::Unimplemented);
+    if !is_unserved && failure.reason() != Some(ErrorReason::FieldInvalid) {
+        return None;
+    }
+    let seen = host
+        .call("read the cluster", host.cluster().get_cluster(GetClusterRequest {}))
+        .await
+        .ok()?;
+    let own = seen
+        .members
+        .iter()
+        .find(|it| it.name == seen.member && it.role() == MemberRole::Witness)?;
+    let health = if seen.health() == cluster::Health::Ok { Health::Ok } else { Health::Degraded };
+    Some(Status {
+        health: health.into(),
+        version: own.version.clone(),
+        host: seen.member,
+        revision: seen.revision,
+        applied_revision: seen.revision,
+        notes: seen.notes,
+        vlans: seen.vlans,
+        ..Status::default()
+    })
+}
+
+fn witness_text(status: &Status, colour: Colour) -> String {
+    let ((word, tone), Status { host, revision, version, .. }) = (health(status), status);
+    let word = colour.paint(tone, word);
+    let mut text =
+        format!("{word}   witness {host}   revision {revision}   sluice-witness {version}\n");
+    for note in &status.notes {
+        _ = writeln!(text, "  {}", Escaped(note));
+    }
+    text
+}
+
+/// Formats the line that says whether the site's VLANs pass, if the daemon has one.
+pub(super) fn site_line(vlans: Option<&SiteVerdict>, colour: Colour) -> String {
+    let Some(vlans) = vlans else { return String::new() };
+    let tone = match vlans.state.as_str() {
+        "redundant" => Tone::Good,
+        "down" | "duplicated" => Tone::Bad,
+        _ => Tone::Warning,
+    };
+    colour.paint(tone, &vlans.summary) + "\n"
 }
 
 fn health(status: &Status) -> (&'static str, Tone) {
@@ -50,7 +108,7 @@ fn health(status: &Status) -> (&'static str, Tone) {
     }
 }
 
-/// Formats one row per host, then each host's findings. Informational findings appear only with `wide`.
+/// Formats the line for the site, one row per host, and each finding once. `wide` lists all findings of each host.
 fn site_text(answers: &[HostResult<View<Status>>], colour: Colour, wide: bool) -> String {
     let headings = [
         "HOST",
@@ -67,7 +125,7 @@ fn site_text(answers: &[HostResult<View<Status>>], colour: Colour, wide: bool) -
         "VERSION",
     ];
     let mut table = Table::new(&headings).right(&[2, 6, 7, 8, 9]).marking(&["FAILED", NO_ANSWER]);
-    let mut sections = String::new();
+    let (mut conditions, mut verdicts) = (Vec::new(), Vec::new());
     for HostResult { host, result } in answers {
         let Ok(View { value: status, .. }) = result else {
             table.row([host.clone(), NO_ANSWER.to_owned()]);
@@ -91,13 +149,21 @@ fn site_text(answers: &[HostResult<View<Status>>], colour: Colour, wide: bool) -
             span(status.uptime.as_ref()),
             status.version.clone(),
         ]);
-        let mut found = findings(&status.conditions);
-        found.retain(|finding| wide || finding.severity > Severity::Info);
-        if !found.is_empty() {
-            _ = write!(sections, "\n== {host} ==\n{}", findings_text(&found, colour, wide));
-        }
+        conditions.push((host.as_str(), status.conditions.as_slice()));
+        verdicts.extend(&status.vlans);
     }
-    table.painted(colour) + &sections
+    // Hosts can differ for a moment, or when one is cut off. Show the least hopeful.
+    let worst = verdicts
+        .into_iter()
+        .min_by_key(|it| (it.state != "down", it.passing, it.state == "redundant"));
+    let mut text = site_line(worst, colour) + &table.painted(colour);
+    if !wide {
+        return text + &merged::text(&conditions, colour);
+    }
+    for (host, conditions) in conditions.iter().filter(|(_, all)| !all.is_empty()) {
+        _ = write!(text, "\n== {host} ==\n{}", findings_text(&findings(conditions), colour, wide));
+    }
+    text
 }
 
 fn up_of(count: PortCount) -> String {

@@ -28,7 +28,8 @@ pub(crate) fn conditions() -> String {
         (
             condition::Severity::Error,
             "Error",
-            "Frames are lost, or the running configuration is not the one on disk.",
+            "Frames are lost, or the running configuration is not the one on disk. A fault whose \
+             frames take another way is [shown as a warning](../operate/monitoring.md#health).",
         ),
         (
             condition::Severity::Warning,

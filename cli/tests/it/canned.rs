@@ -44,8 +44,7 @@ fn condition(severity: Severity, reason: &str, object: &str, words: [&str; 3]) -
         effect,
         remedy,
         duration: Some(span(41)),
-        cause: None,
-        host: None,
+        ..Condition::default()
     }
 }
 
@@ -110,6 +109,13 @@ pub(crate) fn degraded_status() -> Status {
     Status {
         health: status::Health::Degraded.into(),
         conditions: vec![waiting(), standby],
+        vlans: Some(SiteVerdict {
+            summary: "2 of 2 VLANs pass; not redundant; observed".to_owned(),
+            state: "no-backup".to_owned(),
+            total: 2,
+            passing: 2,
+            verdicts: Vec::new(),
+        }),
         ports: Some(PortCount { total: 3, up: 2 }),
         notes: vec!["no hugepages: functional, not a performance result".to_owned()],
         peers: Some(PeerCount { total: 4, up: 1, effective_mtu_min: 1438 }),
@@ -335,6 +341,7 @@ pub(crate) fn ports() -> Vec<Port> {
     };
     vec![
         Port {
+            withdrawn: false,
             clear_time: None,
             name: "trunks/trunk0".to_owned(),
             description: "to leaf 1".to_owned(),

@@ -11,7 +11,8 @@ pub(crate) fn link(name: &str) -> LinkReadiness {
     let (name, forwarder) = (name.to_owned(), "gw-a".to_owned());
     let link = LinkReadiness { name, forwarder, ..LinkReadiness::default() };
     if link.name == "vlanLinks/gw/10" {
-        return LinkReadiness { ready: true, vni: Some(5001), ..link };
+        let verdict = "redundant".to_owned();
+        return LinkReadiness { ready: true, verdict, vni: Some(5001), ..link };
     }
     let message = "OVN has not bound bridges/db on gw-a".to_owned();
     LinkReadiness { reason: "NOT_BOUND".to_owned(), message, ..link }

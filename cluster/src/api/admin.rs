@@ -72,7 +72,8 @@ impl GatewayCluster for ClusterService {
         request: Request<v1::GetClusterRequest>,
     ) -> Result<Response<v1::Cluster>, Status> {
         caller::authorise_read(request.extensions(), path::GET)?;
-        Ok(Response::new(overview::cluster(&*self.backend, self.host.applied())))
+        let cluster = overview::cluster(&*self.backend, self.host.applied());
+        Ok(Response::new(overview::for_client(cluster, request.metadata())))
     }
 
     async fn init_cluster(

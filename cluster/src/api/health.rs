@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use axum::http::StatusCode;
+use bridge_model::catalog::condition::Reason;
 use bridge_model::replicated::Replicated;
 use bridge_model::types::{Name, Revision};
 use proto::v1::Condition;
@@ -12,12 +13,16 @@ use proto::v1::status::Health;
 
 use crate::host::{ReceivedReport, SILENCE};
 
-/// The health of a host with these conditions.
+/// The health of a host with these conditions. It has failed only if frames are lost.
 pub fn health(conditions: &[Condition]) -> Health {
+    let loses_frames = |one: &Condition| {
+        one.severity() == Severity::Error
+            && Reason::LOSSLESS.iter().all(|it| it.word() != one.reason)
+    };
     match conditions.iter().map(Condition::severity).max() {
         None | Some(Severity::Unspecified | Severity::Info) => Health::Ok,
-        Some(Severity::Warning) => Health::Degraded,
-        Some(Severity::Error) => Health::Failed,
+        _ if conditions.iter().any(loses_frames) => Health::Failed,
+        Some(Severity::Warning | Severity::Error) => Health::Degraded,
     }
 }
 
@@ -77,14 +82,16 @@ mod tests {
         let all = [
             condition(Severity::Error, "LINK_DOWN"),
             condition(Severity::Error, "LINK_DOWN"),
+            condition(Severity::Error, "NO_LEADER"),
             condition(Severity::Warning, "PORT_WAITING"),
             condition(Severity::Info, "STANDBY"),
         ];
         for (from, code, body) in [
-            (0, 503, "failed: LINK_DOWN PORT_WAITING\n"),
-            (2, 503, "degraded: PORT_WAITING\n"),
-            (3, 200, "ok\n"),
+            (0, 503, "failed: LINK_DOWN NO_LEADER PORT_WAITING\n"),
+            (2, 503, "degraded: NO_LEADER PORT_WAITING\n"),
+            (3, 503, "degraded: PORT_WAITING\n"),
             (4, 200, "ok\n"),
+            (5, 200, "ok\n"),
         ] {
             let (status, text) = probe(&all[from..]);
             assert_eq!((status.as_u16(), text.as_str()), (code, body));

@@ -31,7 +31,7 @@ mod rest;
 mod server;
 mod survey;
 mod tokens;
-mod vlan_faults;
+mod verdicts;
 mod web;
 mod wire;
 
@@ -57,7 +57,7 @@ pub use health::{MemberRefusal, health};
 pub use page::page;
 pub use relay::{ReadTarget, Relay};
 pub use server::{Api, ApiServer, Listener};
-pub use vlan_faults::{VlanFault, still_waiting};
+pub use verdicts::site_verdict;
 
 /// Returns a digest of a request, which distinguishes a retry from a different request with the same ID. Members of
 /// other versions compare it, so it must depend only on the bytes.

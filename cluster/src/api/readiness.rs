@@ -9,7 +9,7 @@ use bridge_model::replicated::{Member, Replicated};
 use bridge_model::topology::LinkKey;
 use bridge_model::types::Name;
 use cluster_security::Caller;
-use failover::coverage::FRESH;
+use failover::coverage::{FRESH, VlanVerdict};
 use failover::readiness::{HostLinks, HostProgress, Survey, links_by_host};
 use futures_util::future::join_all;
 use prost::Message as _;
@@ -60,7 +60,15 @@ impl Surveyor {
         let coverage = self.backend.coverage();
         let survey = Survey { state, coverage: &coverage, answers, running };
         let links = keys.iter().filter_map(|key| state.topology.vlan_links.get(key));
-        links.map(|link| messages::to_wire(&link.key, survey.readiness(link))).collect()
+        let states = links.map(|link| {
+            let verdict = coverage.verdict(&link.key.gateway_bridge, link.key.vid);
+            v1::LinkReadiness {
+                verdict: verdict.map_or("", |one| one.state.word()).to_owned(),
+                observed: verdict.is_some_and(VlanVerdict::is_observed),
+                ..messages::to_wire(&link.key, survey.readiness(link))
+            }
+        });
+        states.collect()
     }
 
     /// Returns a gateway's answer, or a message that says why it gave none.

@@ -10,9 +10,10 @@ use bridge_model::replicated::{
     Action, Answer, Author, ClusterId, Command, Member, MemberRole, NodeId, Replicated, RequestId,
     WallTime,
 };
-use bridge_model::topology::{LinkKey, Topology};
+use bridge_model::topology::{LinkKey, Topology, VlanSet};
 use bridge_model::types::{Name, Revision};
 use cluster_raft::node::{NodeStatus, Proposed, Timing};
+use failover::coverage::{Coverage, LegState, TrunkReport};
 use failover::member::Overview;
 use failover::readiness::{HostLinks, Readiness};
 use hyper_util::rt::TokioIo;
@@ -39,6 +40,7 @@ pub(super) struct FakeMember {
     states: watch::Sender<Arc<Replicated>>,
     pub(super) reports: Mutex<BTreeMap<Name, ReceivedReport>>,
     pub(super) report: Mutex<Report>,
+    pub(super) coverage: Mutex<Arc<Coverage>>,
     pub(super) heartbeats: Mutex<Overview>,
     pub(super) voters: Mutex<BTreeSet<NodeId>>,
     /// Whether the member is cut off from the leader.
@@ -66,6 +68,14 @@ pub(super) fn member(id: u64, text: &str, role: MemberRole) -> Member {
 }
 
 impl FakeMember {
+    /// Records a report of gw-b, in which all VLANs of `trunk` are in this state.
+    pub(super) fn hear_trunk(&self, trunk: &str, state: LegState) {
+        let report =
+            TrunkReport { states: [(state, VlanSet::all())].into(), ..TrunkReport::default() };
+        let report = Report { trunks: Some([(name(trunk), report)].into()), ..Report::default() };
+        self.reports.lock().insert(name("gw-b"), ReceivedReport { report, age: Duration::ZERO });
+    }
+
     pub(super) fn new() -> Self {
         let clock = Arc::new(AtomicU64::new(1_000_000));
         let time = Arc::clone(&clock);
@@ -88,6 +98,7 @@ impl FakeMember {
             states: watch::Sender::new(Arc::default()),
             reports: Mutex::default(),
             report: Mutex::default(),
+            coverage: Mutex::default(),
             heartbeats: Mutex::default(),
             voters: Mutex::new([NodeId(1)].into()),
             cut_off: Mutex::new(false),
@@ -197,8 +208,8 @@ impl Backend for FakeMember {
     fn reports(&self) -> BTreeMap<Name, ReceivedReport> {
         self.reports.lock().clone()
     }
-    fn coverage(&self) -> Arc<failover::coverage::Coverage> {
-        Arc::default()
+    fn coverage(&self) -> Arc<Coverage> {
+        self.coverage.lock().clone()
     }
     fn heartbeats(&self) -> Arc<Overview> {
         Arc::new(self.heartbeats.lock().clone())

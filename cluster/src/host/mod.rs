@@ -46,7 +46,7 @@ use bridge_model::topology::Topology;
 use bridge_model::types::Name;
 use cluster_mac_sync::Registry;
 use cluster_raft::node::{NodeStatus, Proposed, Timing, Wall};
-use failover::coverage::{Coverage, Sightings};
+use failover::coverage::{Coverage, Sightings, TrunkReports};
 use proto::failure::Failure;
 use proto::v1;
 use proto::v1::ErrorReason;
@@ -55,10 +55,11 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
 pub use self::clocks::{ClockSkew, start_time};
+pub(crate) use self::coverage::gather_evidence;
 pub use self::directory::has_store;
 pub use self::keys::HeartbeatKey;
 use self::membership::{admin, join};
-pub use self::report::{ReceivedReport, Report, SILENCE, trunks_down};
+pub use self::report::{ReceivedReport, Report, SILENCE};
 use self::request::SupervisorRequest;
 pub(crate) use self::runtime::relay::max_relayed_role;
 use self::runtime::supervisor;
@@ -230,12 +231,12 @@ impl Cluster {
         self.shared.set_report(report);
     }
 
-    /// Sets [`Report::sightings`].
-    pub fn report_sightings(&self, sightings: Sightings) {
-        *self.shared.sightings.lock() = sightings;
+    /// Sets [`Report::sightings`] and [`Report::trunks`].
+    pub fn report_sightings(&self, sightings: Sightings, trunks: TrunkReports) {
+        self.shared.set_sightings(sightings, trunks);
     }
 
-    /// This member's latest evaluation of which linked VLANs are forwarded.
+    /// This member's latest verdicts on the VLANs.
     pub fn coverage(&self) -> Arc<Coverage> {
         self.shared.coverage.lock().clone()
     }

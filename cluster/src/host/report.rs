@@ -1,16 +1,17 @@
 //! The status reports that members exchange by gossip.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bridge_model::assignment::Generation;
-use bridge_model::replicated::{LogVersion, NodeId, Replicated};
+use bridge_model::replicated::{LogVersion, NodeId};
 use bridge_model::topology::VlanSet;
 use bridge_model::types::{Name, Revision, VlanId};
 use failover::Vids;
-use failover::coverage::Sightings;
+use failover::coverage::{LegState, Sightings, TrunkReport, TrunkReports};
 use failover::member::Failed;
 use failover::paths::notice::Secret;
+use prost::bytes::Bytes;
 use proto::{cluster, v1};
 
 use super::StorageFault;
@@ -49,6 +50,10 @@ pub struct Report {
     pub has_lost_tunnels: bool,
     /// The hosts with a trunk that this host knows to be running. Filled in by this crate.
     pub sightings: Sightings,
+    /// The state of the host's trunks. Filled in by this crate; `None` before release 0.4.0.
+    pub trunks: Option<TrunkReports>,
+    /// Whether the host has the condition `CONTROLLER_PROBLEM`.
+    pub has_controller_problem: bool,
     /// Whether the `refused` revision affects none of the host's trunks and linked VLANs.
     pub runs_all_vlans: bool,
     /// The gateway bridges on which the host would not take over any VLAN.
@@ -71,19 +76,6 @@ pub struct ReceivedReport {
     pub report: Report,
     /// Time since the report arrived.
     pub age: Duration,
-}
-
-/// Returns the members whose trunks are down, according to recent reports. Each comes with the index of the affected
-/// segment in the current assignment.
-pub fn trunks_down(
-    state: &Replicated,
-    reports: &BTreeMap<Name, ReceivedReport>,
-) -> BTreeSet<(NodeId, u16)> {
-    let Some(assignments) = &state.assignments else { return BTreeSet::new() };
-    let heard = reports.values().filter(|heard| heard.age < SILENCE);
-    Failed::default()
-        .merge_reports(assignments.generation(), heard.map(|heard| &heard.report.failed))
-        .trunks
 }
 
 impl From<Report> for cluster::Report {
@@ -109,6 +101,8 @@ impl From<Report> for cluster::Report {
             takeovers: report.takeovers,
             findings: report.findings.map(|worst| cluster::Findings { worst }),
             sightings: report.sightings.into_iter().map(sighting_to_wire).collect(),
+            trunks: report.trunks.as_ref().map(trunks_to_wire),
+            has_controller_problem: report.has_controller_problem,
             resigned: report.resigned.iter().map(Name::to_string).collect(),
             runs_all_vlans: report.runs_all_vlans,
             has_lost_tunnels: report.has_lost_tunnels,
@@ -120,17 +114,47 @@ fn lost_to_wire((member, segment): &(NodeId, u16)) -> cluster::LostTrunk {
     cluster::LostTrunk { member: member.0, segment: (*segment).into() }
 }
 
-fn sighting_to_wire((host, vids): (Name, Option<Vids>)) -> cluster::Sighting {
-    // Encode the VIDs as a bitmap. Forwarders are picked by hash, so a host's VIDs are scattered and a list of ranges
-    // would be far longer.
-    let bitmap = |vids: &VlanSet| {
-        let mut bytes = Vec::new();
-        for vid in vids.iter().map(|vid| usize::from(vid.get())) {
-            bytes.resize(vid / 8 + 1, 0_u8);
-            bytes[vid / 8] |= 1 << (vid % 8);
+/// Encodes VIDs. Forwarders are picked by hash, so a host's VIDs are scattered and a list of ranges would be far longer.
+fn bitmap(vids: &VlanSet) -> Bytes {
+    let mut bytes = Vec::new();
+    for vid in vids.iter().map(|vid| usize::from(vid.get())) {
+        bytes.resize(vid / 8 + 1, 0_u8);
+        bytes[vid / 8] |= 1 << (vid % 8);
+    }
+    bytes.into()
+}
+
+fn from_bitmap(bytes: &[u8]) -> VlanSet {
+    let bits = bytes.iter().flat_map(|byte| (0..8).map(move |bit| byte & (1 << bit) != 0));
+    VlanId::all().zip(bits.skip(1)).filter_map(|(vid, is_set)| is_set.then_some(vid)).collect()
+}
+
+fn trunks_to_wire(trunks: &TrunkReports) -> cluster::TrunkReports {
+    let trunks = trunks.iter().map(|(name, trunk)| {
+        let states = LegState::REPORTED
+            .into_iter()
+            .filter_map(|(state, word)| Some((word.to_owned(), bitmap(trunk.states.get(&state)?))));
+        let forwarded = bitmap(&trunk.forwarded);
+        (name.to_string(), cluster::TrunkReport { forwarded, states: states.collect() })
+    });
+    cluster::TrunkReports { trunks: trunks.collect() }
+}
+
+fn trunks_from_wire(wire: &cluster::TrunkReports) -> TrunkReports {
+    let trunks = wire.trunks.iter().filter_map(|(name, trunk)| {
+        let mut report =
+            TrunkReport { forwarded: from_bitmap(&trunk.forwarded), ..TrunkReport::default() };
+        for (word, vids) in &trunk.states {
+            let known = LegState::REPORTED.into_iter().find(|(_, known)| known == word);
+            let state = known.map_or(LegState::Doubtful, |(state, _)| state);
+            report.states.entry(state).or_default().add(&from_bitmap(vids));
         }
-        bytes.into()
-    };
+        Some((name.parse().ok()?, report))
+    });
+    trunks.collect()
+}
+
+fn sighting_to_wire((host, vids): (Name, Option<Vids>)) -> cluster::Sighting {
     let forwarded =
         vids.iter().flatten().map(|(gateway, vids)| (gateway.to_string(), bitmap(vids)));
     cluster::Sighting {
@@ -141,12 +165,10 @@ fn sighting_to_wire((host, vids): (Name, Option<Vids>)) -> cluster::Sighting {
 }
 
 fn sighting_from_wire(sighting: &cluster::Sighting) -> Option<(Name, Option<Vids>)> {
-    let forwarded = sighting.forwarded.iter().filter_map(|(gateway, bytes)| {
-        let bits = bytes.iter().flat_map(|byte| (0..8).map(move |bit| byte & (1 << bit) != 0));
-        let vids =
-            VlanId::all().zip(bits.skip(1)).filter_map(|(vid, is_set)| is_set.then_some(vid));
-        Some((gateway.parse().ok()?, vids.collect()))
-    });
+    let forwarded = sighting
+        .forwarded
+        .iter()
+        .filter_map(|(gateway, bytes)| Some((gateway.parse().ok()?, from_bitmap(bytes))));
     Some((sighting.host.parse().ok()?, sighting.is_known.then(|| forwarded.collect())))
 }
 
@@ -172,6 +194,8 @@ impl From<cluster::Report> for Report {
             takeovers: report.takeovers,
             findings: report.findings.map(|findings| findings.worst),
             sightings: report.sightings.iter().filter_map(sighting_from_wire).collect(),
+            trunks: report.trunks.as_ref().map(trunks_from_wire),
+            has_controller_problem: report.has_controller_problem,
             resigned: report.resigned.iter().filter_map(|name| name.parse().ok()).collect(),
             runs_all_vlans: report.runs_all_vlans,
             has_lost_tunnels: report.has_lost_tunnels,
@@ -185,7 +209,12 @@ mod tests {
 
     #[test]
     fn report_round_trips_through_protobuf() {
+        let states = LegState::REPORTED.into_iter().zip(VlanId::all());
+        let states = states.map(|((state, _), vid)| (state, VlanSet::from_iter([vid]))).collect();
+        let trunk = TrunkReport { forwarded: VlanSet::all(), states };
         let report = Report {
+            trunks: Some([("t".parse().unwrap(), trunk)].into()),
+            has_controller_problem: true,
             version: "1.2".into(),
             log_version: LogVersion::V2,
             storage: Some(StorageFault {

@@ -16,7 +16,7 @@ use cluster_mac_sync::{Limits, Registry};
 use cluster_raft::node::{NearlyFull, Node, NodeStatus, StateAt};
 use cluster_raft::store::Identity;
 use cluster_security::reload::Material;
-use failover::coverage::{Coverage, Sightings};
+use failover::coverage::{Coverage, Sightings, TrunkReports};
 use failover::member::Failed;
 use failover::paths::notice::Secret;
 use parking_lot::Mutex;
@@ -73,8 +73,8 @@ pub(crate) struct Shared {
     /// Notified when there may be updates for the FDB.
     pub(crate) mac_effects: watch::Sender<u64>,
     report: Mutex<Report>,
-    /// See [`Report::sightings`].
-    pub(crate) sightings: Mutex<Sightings>,
+    /// See [`Report::sightings`] and [`Report::trunks`].
+    sightings: Mutex<(Sightings, TrunkReports)>,
     pub(crate) coverage: Mutex<Arc<Coverage>>,
     /// See [`Report::failed`].
     failed: Mutex<(Generation, Failed)>,

@@ -6,11 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::replicated::{Member, MemberRole, Replicated};
-use bridge_model::topology::VlanSet;
 use bridge_model::types::Name;
 use cluster_raft::node::NodeStatus;
-use failover::Vids;
-use failover::coverage::Coverage;
+use failover::coverage::{Coverage, VlanState, VlanVerdict};
 use failover::paths::{Health, Path};
 
 use super::{Description, Scrape, Series};
@@ -92,10 +90,12 @@ struct Sample {
 }
 
 impl Sample {
-    fn count_vlans(&self, vids: &Vids, out: &mut Series<'_>) -> fmt::Result {
-        let mut gateways = self.gateway_bridges.iter();
-        gateways
-            .try_for_each(|name| out.put(&[name.as_str()], vids.get(name).map_or(0, VlanSet::len)))
+    /// Writes, for each gateway bridge, the number of VLANs whose verdict satisfies `test`.
+    fn count_vlans(&self, out: &mut Series<'_>, test: fn(&VlanVerdict) -> bool) -> fmt::Result {
+        self.gateway_bridges.iter().try_for_each(|name| {
+            let verdicts = self.coverage.of_gateway(name).iter().filter(|one| test(one));
+            out.put(&[name.as_str()], verdicts.map(|one| one.vids.len()).sum::<usize>())
+        })
     }
 
     fn reachable_voters(&self) -> usize {
@@ -302,13 +302,37 @@ const FAMILIES: &[Family] = &[
         "sluice_vlans_down",
         &["gateway_bridge"],
         "Linked VLANs that this member knows to have no working forwarder.",
-        |sample, out| sample.count_vlans(&sample.coverage.unforwarded, out),
+        |sample, out| sample.count_vlans(out, |one| one.state == VlanState::Down),
     ),
     Family::gauge(
         "sluice_vlans_duplicated",
         &["gateway_bridge"],
         "Linked VLANs that this member knows to have more than one forwarder.",
-        |sample, out| sample.count_vlans(&sample.coverage.duplicated, out),
+        |sample, out| sample.count_vlans(out, |one| one.state == VlanState::Duplicated),
+    ),
+    Family::gauge(
+        "sluice_vlans_unknown",
+        &["gateway_bridge"],
+        "Linked VLANs of which this member cannot tell whether they pass.",
+        |sample, out| sample.count_vlans(out, |one| one.state == VlanState::Unknown),
+    ),
+    Family::gauge(
+        "sluice_vlans_without_backup",
+        &["gateway_bridge"],
+        "Linked VLANs that pass, and that one failure would stop.",
+        |sample, out| sample.count_vlans(out, |one| one.state == VlanState::NoBackup),
+    ),
+    Family::gauge(
+        "sluice_vlans_redundant",
+        &["gateway_bridge"],
+        "Linked VLANs that pass, and would after any single failure.",
+        |sample, out| sample.count_vlans(out, |one| one.state == VlanState::Redundant),
+    ),
+    Family::gauge(
+        "sluice_vlans_assumed",
+        &["gateway_bridge"],
+        "Linked VLANs that count as passing although no probe shows it.",
+        |sample, out| sample.count_vlans(out, |one| one.state.passes() && !one.is_observed()),
     ),
     Family::gauge(
         "sluice_heartbeat_gap_max_seconds",

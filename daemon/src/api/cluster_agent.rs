@@ -7,24 +7,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bridge_model::assignment::{Assignments, DfPair};
+use bridge_model::assignment::DfPair;
+use bridge_model::catalog::condition::Reason;
 use bridge_model::compile::LagTable;
 use bridge_model::preflight::capacity;
 use bridge_model::replicated::{
     Action, Author, Change, Edit, LogVersion, Preconditions, Replicated, WallTime,
 };
-use bridge_model::topology::{Prune, RedundancyMode};
+use bridge_model::topology::Prune;
 use bridge_model::types::{Name, Revision};
-use cluster::api::{MemberRefusal, still_waiting};
-use cluster::host::{
-    Cluster, FaultKind, HeartbeatKey, ReceivedReport, Report, SILENCE, trunks_down,
-};
+use cluster::api::MemberRefusal;
+use cluster::host::{Cluster, FaultKind, HeartbeatKey, ReceivedReport, Report, SILENCE};
 use failover::Vids;
 use failover::claims::Setting;
 use failover::gateway::Event;
 use failover::member::Overview;
 use failover::paths::{Health, Path, PathView};
-use failover::spof::{Finder, Missing};
+use failover::spof::lost_arbiters;
 use proto::v1::ErrorReason;
 use protocols::lacp::{Data, Hold};
 use tokio::sync::{oneshot, watch};
@@ -68,41 +67,10 @@ pub struct Agent {
     pub probe_key_id: Option<[u8; 32]>,
     /// Time at which each other member was first seen, used as its report age until it reports.
     pub members: BTreeMap<Name, Duration>,
-    /// Finds single points of failure.
-    pub weakness: Finder,
     /// Consecutive ticks for which this host has been drained and has forwarded nothing.
     pub idle_ticks: u32,
     /// Whether this host's MLAG links are held out of use for a drain.
     pub is_held: bool,
-}
-
-/// Returns the gateway bridges that have trunks on several hosts but cannot fail over if one of those hosts crashes.
-fn bridges_without_failover(state: &Replicated) -> Vec<Name> {
-    let arbitrated = state.assignments.as_deref().filter(|all| all.current().has_arbiters());
-    // The first assignment with arbiters has no backup forwarders, and the second, which adds them, waits for every
-    // gateway.
-    let has_leases = |all: &Assignments| {
-        all.vlan_groups().iter().all(|group| group.pair.is_alone() || all.needs_lease(group.pair))
-    };
-    if arbitrated.is_some_and(has_leases) {
-        return Vec::new();
-    }
-    let mut hosts: BTreeMap<&Name, BTreeSet<&Name>> = BTreeMap::new();
-    for trunk in state.topology.trunks.values() {
-        let links = state.topology.links_of_trunk(trunk).iter().map(|link| &link.host);
-        hosts.entry(&trunk.gateway_bridge).or_default().extend(links);
-    }
-    let is_exposed = |gateway: &Name| {
-        let gateway = state.topology.gateway_bridges.get(gateway);
-        gateway.is_some_and(|gateway| {
-            // Skip `stp-transparent` bridges when there are no arbiters: the compiler already reports them.
-            arbitrated.is_some()
-                || gateway.mode != RedundancyMode::StpTransparent
-                    && !gateway.failover_without_witness
-        })
-    };
-    let several = hosts.into_iter().filter(|(name, hosts)| hosts.len() > 1 && is_exposed(name));
-    several.map(|(name, _)| name.clone()).collect()
 }
 
 /// Whether this host has BFD-monitored tunnels and all of them are down.
@@ -112,6 +80,15 @@ fn has_lost_tunnels(shared: &Shared) -> bool {
     let seen = shared.protocols.get();
     let mut watched = seen.peers.iter().filter(|peer| peer.bfd.is_some());
     !down.is_empty() && watched.all(|peer| down.contains(&peer.name))
+}
+
+/// Computes [`ClusterView::isolated`].
+fn isolated_members(shared: &Shared, reports: &BTreeMap<Name, ReceivedReport>) -> Vec<Name> {
+    if has_lost_tunnels(shared) {
+        return Vec::new();
+    }
+    let lost = reports.iter().filter(|(_, it)| it.age < SILENCE && it.report.has_lost_tunnels);
+    lost.map(|(name, _)| name.clone()).collect()
 }
 
 /// Whether the assignment asks for a lease for any of these VLANs.
@@ -330,6 +307,13 @@ impl Agent {
             0
         };
         let forwarded = forwarding::link_count(&self.shared, &self.leases).max(open_links);
+        let has_controller_problem = self
+            .shared
+            .fabric
+            .conditions
+            .lock()
+            .iter()
+            .any(|one| one.reason == Reason::ControllerProblem);
         self.cluster.report(Report {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             programmed: *programmed.borrow(),
@@ -341,6 +325,7 @@ impl Agent {
             takeovers,
             findings,
             has_lost_tunnels: has_lost_tunnels(&self.shared),
+            has_controller_problem,
             // The cluster fills in the remaining fields.
             ..Report::default()
         });
@@ -406,14 +391,6 @@ impl Agent {
         self.leases.handle(Event::Set(Setting::Drained(is_diverged || self.is_drained(state))));
     }
 
-    /// Returns, for each host, the gateway bridges on which it would not take over VLANs.
-    fn resigned(&self, reports: &BTreeMap<Name, ReceivedReport>) -> BTreeMap<Name, BTreeSet<Name>> {
-        let own = self.leases.with_gateway(|gateway| gateway.claims().resigned());
-        let others = reports.iter().filter(|(_, heard)| !heard.report.resigned.is_empty());
-        let others = others.map(|(host, heard)| (host.clone(), heard.report.resigned.clone()));
-        others.chain([(self.shared.host.name.clone(), own)]).collect()
-    }
-
     fn is_drained(&self, state: &Replicated) -> bool {
         let me = state.members.by_name(&self.shared.host.name).map(|member| member.id);
         me.is_some_and(|me| state.drained.contains_key(&me))
@@ -462,7 +439,7 @@ impl Agent {
         let reports_lost_arbiters = self.cluster.outage_reason().is_none()
             && !coverage.evidence.forwarding.values().any(|vlans| needs_lease(&state, vlans))
             && overview.as_ref().is_none_or(|overview| overview.lease.is_none());
-        let Overview { view: members, paths, failed, committed, .. } =
+        let Overview { view: members, paths, .. } =
             overview.map(Arc::unwrap_or_clone).unwrap_or_default();
         let seen = |name: &Name| members.get(&state.members.by_name(name)?.id);
         let is_missed = |name: &Name| {
@@ -475,21 +452,11 @@ impl Agent {
         let silent = self.members.iter().filter(is_silent);
         let silent: Vec<Name> = silent.map(|(name, _)| name.clone()).collect();
         let is_alive = |name: &Name| seen(name).is_some_and(|seen| seen.is_alive);
-        let gone = silent
+        let gone: Vec<Name> = silent
             .iter()
             .filter(|host| !self.has_tunnel_to(host) && !is_alive(host))
             .cloned()
             .collect();
-        let mut trunks_down = trunks_down(&state, &reports);
-        // Heartbeats carry trunk failures even when no status report arrives.
-        if state.assignments.as_ref().is_some_and(|known| known.generation() == committed) {
-            trunks_down.extend(failed.trunks);
-        }
-        let (resigned, forwarding) =
-            (self.resigned(&reports), coverage.evidence.forwarding.clone());
-        let missing =
-            Missing { silent: silent.clone(), gone, trunks_down, paths, resigned, forwarding };
-        let found = self.weakness.analyze(&state, &members, &missing);
         self.unleased_since =
             self.is_unleased(&state).then(|| self.unleased_since.unwrap_or(self.shared.now()));
         let now = (self.cluster.options().wall)();
@@ -500,17 +467,19 @@ impl Agent {
             member_storage: cluster::host::StorageFault::of_voters(&state, &reports),
             rotation: state.rotation_progress(),
             silent,
-            lost_paths: lost_paths(&state, &missing.paths),
+            lost_paths: lost_paths(&state, &paths),
             probe_envelope: probe_envelope(&state, &reports),
             refusals: MemberRefusal::of_others(&state, &reports),
             slack: self.leases.timing().slack,
             unleased: self.unleased_since.map(|since| self.shared.now().saturating_sub(since)),
             heartbeat_gap_max: heartbeat_gap_max.filter(|gap| !gap.is_zero()),
-            without_failover: bridges_without_failover(&state),
+            isolated: isolated_members(&self.shared, &reports),
             drained: drained(&state, now),
-            single_failures: found.weak,
-            waiting: still_waiting(found.waiting, &coverage),
-            lost_arbiters: if reports_lost_arbiters { found.lost_arbiters } else { Vec::new() },
+            lost_arbiters: if reports_lost_arbiters {
+                lost_arbiters(&state, &gone)
+            } else {
+                Vec::new()
+            },
             pending_confirmation: state
                 .pending_confirm
                 .map(|pending| pending.revision)

@@ -1,5 +1,6 @@
 //! Tells the cluster which VLANs the workers forward, which links are ready, and which gateways this host can reach.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -8,7 +9,6 @@ use std::time::Duration;
 use bridge_model::compile::PeerTable;
 use bridge_model::topology::LinkKey;
 use bridge_model::types::{InterfaceId, Name};
-use cluster::api::VlanFault;
 use cluster::host::Cluster;
 use failover::Vids;
 use failover::coverage::{DataPlane, FRESH, Sightings, trunk_hosts};
@@ -30,11 +30,19 @@ const INTERVAL: Duration = Duration::from_millis(250);
 pub async fn report(cluster: Cluster, shared: Arc<Shared>, keeper: Arc<LeaseKeeper>) {
     let (_running, stopped) = mpsc::channel::<()>();
     let sampler = tokio::task::spawn_blocking(move || {
-        while stopped.recv_timeout(INTERVAL) == Err(RecvTimeoutError::Timeout) {
-            cluster.report_sightings(sightings(&cluster, &shared, &keeper));
-            let faults = VlanFault::all(&cluster.coverage());
+        let mut continuity = BTreeMap::new();
+        loop {
             if let Some(mut observed) = shared.observed.try_lock_for(INTERVAL) {
-                observed.vlan_faults = faults;
+                observed.coverage = cluster.coverage();
+                continuity.clone_from(&observed.continuity);
+            }
+            let (own, trunks) = with_data_plane(&shared, &keeper, |plane| {
+                let trunks = plane.trunks(&continuity, |slot| keeper.is_open(slot));
+                (plane.forwarded_on(&trunks), trunks)
+            });
+            cluster.report_sightings(sightings(&cluster, &shared, &keeper, &own), trunks);
+            if stopped.recv_timeout(INTERVAL) != Err(RecvTimeoutError::Timeout) {
+                break;
             }
         }
     });
@@ -53,9 +61,14 @@ pub(super) fn examine_links(shared: &Shared, keeper: &LeaseKeeper, keys: &[LinkK
     let revision = shared.programmed();
     let is_controller_down = shared.fabric.is_down.load(Ordering::Relaxed);
     let seen = shared.protocols.get();
+    let continuity = &shared.observed.lock().continuity.clone();
     let links = with_data_plane(shared, keeper, |plane| {
         let is_up = |peer: &PeerTable| peers::state(plane.host.view, &seen, peer) == PeerState::Up;
-        Examiner { plane, is_controller_down }.examine(keys, |slot| keeper.is_open(slot), is_up)
+        Examiner { plane, continuity, is_controller_down }.examine(
+            keys,
+            |slot| keeper.is_open(slot),
+            is_up,
+        )
     });
     HostLinks { revision, links }
 }
@@ -66,8 +79,9 @@ fn with_data_plane<T>(
     read: impl FnOnce(DataPlane<'_>) -> T,
 ) -> T {
     let site = shared.site();
-    let (failed_over, is_cut_off) =
-        keeper.with_gateway(|gateway| (gateway.failed_over(), gateway.is_cut_off()));
+    let (failed_over, is_cut_off) = keeper.with_gateway(|gateway| {
+        (gateway.failed_over(), gateway.is_cut_off() || gateway.is_underlay_silent())
+    });
     let plane = DataPlane {
         host: Host { topology: &site.topology, view: &site.view },
         tables: &site.tables,
@@ -96,7 +110,7 @@ fn stalled_interfaces(shared: &Shared) -> Vec<InterfaceId> {
     polled.map(|(id, _)| id).collect()
 }
 
-fn sightings(cluster: &Cluster, shared: &Shared, keeper: &LeaseKeeper) -> Sightings {
+fn sightings(cluster: &Cluster, shared: &Shared, keeper: &LeaseKeeper, own: &Vids) -> Sightings {
     let (state, protocols) = (cluster.state(), shared.protocols.get());
     let has_reported = |host: &Name| {
         let heard = state.members.by_name(host).and_then(|member| cluster.report_of(member));
@@ -109,7 +123,7 @@ fn sightings(cluster: &Cluster, shared: &Shared, keeper: &LeaseKeeper) -> Sighti
     let (mut sightings, mut claims) = (Sightings::new(), keeper.peer_claims());
     for host in trunk_hosts(&state.topology) {
         if *host == shared.host.name {
-            sightings.insert(host.clone(), Some(vlans(shared, keeper)));
+            sightings.insert(host.clone(), Some(own.clone()));
         } else if has_reported(host) {
             // The peer's report is more exact than its claims, which ignore stalls and blocked VLANs.
             sightings.insert(host.clone(), None);

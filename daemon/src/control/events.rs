@@ -160,7 +160,7 @@ pub(super) fn raised_event(condition: &Condition) -> Event {
         format!(" (cause: {} on {})", cause.reason.word(), cause.object)
     });
     Event::new(EventType::ConditionRaised, object, format!("{}: {message}{cause}", reason.word()))
-        .severity(reason.severity())
+        .severity(condition.severity)
         .detail(Detail::Condition(*reason))
 }
 

@@ -10,7 +10,6 @@ use cluster::host::{Cluster, Options};
 use cluster::node::Timing;
 use failover::claims::Setting;
 use failover::gateway::{Action, Event};
-use failover::spof::Finder;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
@@ -177,7 +176,6 @@ fn follow(
         unleased_since: None,
         members: BTreeMap::new(),
         probe_key_id: None,
-        weakness: Finder::default(),
         idle_ticks: 0,
         is_held: false,
     };

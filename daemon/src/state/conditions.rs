@@ -9,11 +9,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use bridge_model::catalog::condition::{Reason, Severity};
+use bridge_model::types::Name;
 
 /// A fault or remark that `sluice status` reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Condition {
     pub reason: Reason,
+    /// The reason's severity, or a lower one if this fault costs no frames.
+    pub severity: Severity,
     /// The resource name of the object concerned; `host` for the host as a whole.
     pub object: String,
     /// Description of the problem.
@@ -24,6 +27,8 @@ pub struct Condition {
     pub remedy: Option<String>,
     /// The root-cause condition that explains this one.
     pub cause: Option<Cause>,
+    /// The other host whose fault this condition follows from.
+    pub cause_host: Option<Name>,
 }
 
 /// A reference to the condition that causes another.
@@ -36,7 +41,16 @@ pub struct Cause {
 impl Condition {
     pub fn new(reason: Reason, object: impl Into<String>, message: impl Into<String>) -> Self {
         let (object, message) = (object.into(), message.into());
-        Self { reason, object, message, age: None, remedy: None, cause: None }
+        Self {
+            reason,
+            severity: reason.severity(),
+            object,
+            message,
+            age: None,
+            remedy: None,
+            cause: None,
+            cause_host: None,
+        }
     }
 }
 
@@ -44,7 +58,7 @@ impl Condition {
 /// count of omitted warnings stays after the listed ones.
 pub fn sort(conditions: &mut [Condition]) {
     conditions.sort_by(|a, b| {
-        let severity = b.reason.severity().cmp(&a.reason.severity());
+        let severity = b.severity.cmp(&a.severity);
         severity.then(a.reason.cmp(&b.reason)).then_with(|| match a.reason {
             Reason::ConfigWarning => Ordering::Equal,
             _ => a.object.cmp(&b.object),
@@ -62,6 +76,7 @@ pub struct ConditionTracker {
 #[derive(Clone, Copy, Debug)]
 pub struct Seen {
     began: Duration,
+    pub severity: Severity,
     /// The reason code of the root cause that explains this condition, if any.
     pub cause: Option<Reason>,
 }
@@ -94,12 +109,13 @@ impl ConditionTracker {
                 continue;
             }
             let before = self.seen.get(&key);
-            if before.is_none() {
+            // A warning that becomes an error is news.
+            if before.is_none_or(|before| before.severity < condition.severity) {
                 appeared.push(condition.clone());
             }
             let began = before.map_or(now, |before| before.began);
             let cause = condition.cause.as_ref().map(|cause| cause.reason);
-            seen.insert(key, Seen { began, cause });
+            seen.insert(key, Seen { began, severity: condition.severity, cause });
         }
         let over = self.seen.iter().filter(|(key, _)| !seen.contains_key(*key));
         let mut ended: Vec<Ended> = over

@@ -31,13 +31,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::compile::{HostView, Note, Numbering, Tables};
-use bridge_model::replicated::{RotationProgress, Waiting, WallTime};
+use bridge_model::replicated::{RotationProgress, WallTime};
 use bridge_model::topology::{Topology, UnderlayLink};
 use bridge_model::types::{BridgePortId, Epoch, Fid, Name, Revision};
-use cluster::api::{MemberRefusal, VlanFault};
+use cluster::api::MemberRefusal;
 use cluster::inbox::Inbox;
 use cluster::security::expiry::Expiry;
 use failover::announce::RecentMacs;
+use failover::coverage::Coverage;
 use failover::probing::Continuity;
 use fwd::counters::{CounterSlots, ReleasedCounts, Snapshot};
 use fwd::{Learner, Released};
@@ -127,8 +128,8 @@ pub struct Observed {
     pub runs_all_vlans: bool,
     /// This host's view of the cluster.
     pub cluster: ClusterView,
-    /// Linked VLANs without a forwarder, or with several.
-    pub vlan_faults: Vec<VlanFault>,
+    /// The verdicts on the VLANs of the site.
+    pub coverage: Arc<Coverage>,
     /// Records of this host's takeovers.
     pub convergence: Convergence,
     /// Certificates of this host that have expired or soon will.
@@ -196,16 +197,12 @@ pub struct ClusterView {
     pub lost_arbiters: Vec<Name>,
     /// The longest gap between two iterations of the heartbeat thread, if it is running.
     pub heartbeat_gap_max: Option<Duration>,
-    /// Gateway bridges with trunks on several hosts and no fail-over between them.
-    pub without_failover: Vec<Name>,
+    /// The members that have lost all their tunnels while this host has not.
+    pub isolated: Vec<Name>,
     /// The revision that awaits confirmation, and the time left until its rollback.
     pub pending_confirmation: Option<(Revision, Duration)>,
     /// Each drained host, the user who drained it, and the age of the drain.
     pub drained: Vec<(Name, String, Duration)>,
-    /// Single points of failure, by gateway bridge.
-    pub single_failures: Vec<(Name, String)>,
-    /// VLANs that have no forwarder until a host returns.
-    pub waiting: Vec<Waiting>,
 }
 
 /// A snapshot of all counters.

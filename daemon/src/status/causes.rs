@@ -11,6 +11,7 @@ use std::net::IpAddr;
 use bridge_model::compile::{Note, PeerTable};
 use bridge_model::topology::{Host, Kind, LinkAttachment, ObjectRef, UnderlayLink};
 use bridge_model::types::Name;
+use failover::coverage::{Coverage, Leg, LegState, VlanState};
 use failover::paths::Path;
 use protocols::lacp::{Hold, WhyNot};
 
@@ -24,6 +25,7 @@ use crate::state::{ClusterView, SiteView, peers};
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Facts<'a> {
     pub(super) site: &'a SiteView,
+    pub(super) coverage: &'a Coverage,
     pub(super) cluster: &'a ClusterView,
     /// The LAG members that carry no traffic, grouped by LAG.
     pub(super) left_out: &'a [LeftOut],
@@ -46,7 +48,6 @@ pub(super) fn fold(conditions: &mut [Condition], facts: Facts<'_>) {
     finder.lags();
     finder.ports();
     finder.vlans();
-    finder.vlans_down();
     finder.static_macs();
     let CauseFinder { direct, .. } = finder;
     for condition in conditions {
@@ -311,45 +312,35 @@ impl<'a> CauseFinder<'a> {
         }
     }
 
-    fn vlans(&mut self) {
-        let Facts { site, cluster, .. } = self.facts;
-        for gateway in cluster.waiting.iter().map(|waiting| &waiting.gateway) {
-            let own = || {
-                let trunks = site.ports.iter().filter(|port| port.kind == Kind::Trunk);
-                let mut trunks = trunks.filter(|trunk| trunk.bridge == *gateway);
-                // Fall back to an underlay fault, because a gateway without an underlay stops forwarding on its trunks.
-                trunks.find_map(|trunk| self.port(trunk)).or_else(|| self.underlay())
-            };
-            let all = cluster.waiting.iter().filter(|waiting| waiting.gateway == *gateway);
-            let cause = first_if_all(all.map(|waiting| {
-                let mut missing = waiting.hosts.iter().chain(&waiting.missing_and_drained);
-                let is_trunk_down = waiting.trunk_down.contains(&site.view.host);
-                is_trunk_down
-                    .then(own)
-                    .flatten()
-                    .or_else(|| missing.find_map(|host| self.silent(host)))
-            }));
-            self.explain(Reason::VlansWaiting, &format!("gatewayBridges/{gateway}"), cause);
+    /// Returns the condition that shows a trunk of this host to pass no frames of a VLAN.
+    fn leg(&self, leg: &Leg) -> Option<Cause> {
+        let trunk = self.facts.site.ports.iter().find(|port| port.name == leg.trunk)?;
+        let object = trunk.object().to_string();
+        match leg.state {
+            LegState::Missing => self.find(Reason::VlanMissing, &object),
+            LegState::Blocked => self.find_any(&[Reason::LoopCut, Reason::GuardShut], &object),
+            // A gateway without an underlay stops forwarding on its trunks.
+            _ => self.port(trunk).or_else(|| self.underlay()),
         }
     }
 
-    fn vlans_down(&mut self) {
-        let site = self.facts.site;
-        for gateway in site.topology.gateway_bridges.keys() {
-            let object = format!("gatewayBridges/{gateway}");
-            if self.find(Reason::VlansDown, &object).is_none() {
-                continue;
-            }
-            let trunks = site.ports.iter().filter(|port| port.kind == Kind::Trunk);
-            let own = trunks.filter(|trunk| trunk.bridge == *gateway).find_map(|trunk| {
-                let blocks = [Reason::LoopCut, Reason::GuardShut];
-                self.port(trunk)
-                    .or_else(|| self.find_any(&blocks, &trunk.object().to_string()))
-                    .or_else(|| self.underlay())
-            });
-            let waiting = self.find(Reason::VlansWaiting, &object);
-            let cause = waiting.or(own).or_else(|| self.find(Reason::LeaseLost, HOST));
-            self.explain(Reason::VlansDown, &object, cause);
+    fn vlans(&mut self) {
+        let Facts { site, coverage, .. } = self.facts;
+        for verdicts in coverage.verdicts.chunk_by(|a, b| a.gateway == b.gateway) {
+            let [first, ..] = verdicts else { continue };
+            let down = verdicts.iter().filter(|one| one.state == VlanState::Down);
+            let cause = first_if_all(down.map(|one| {
+                let own = one.legs_on(&site.view.host).find_map(|leg| self.leg(leg));
+                own.or_else(|| one.legs.iter().find_map(|leg| self.silent(&leg.host)))
+            }));
+            let object = format!("gatewayBridges/{}", first.gateway);
+            self.explain(Reason::VlansWaiting, &object, cause.clone());
+            let cause = self.find(Reason::VlansWaiting, &object).or(cause);
+            self.explain(
+                Reason::VlansDown,
+                &object,
+                cause.or_else(|| self.find(Reason::LeaseLost, HOST)),
+            );
         }
     }
 

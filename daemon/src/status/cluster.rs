@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use bridge_model::text::abridge;
 use bridge_model::types::Name;
+use failover::coverage::{Coverage, VlanVerdict};
 use failover::paths::Path;
 
 use super::{HOST, storage};
@@ -43,22 +45,11 @@ pub(super) fn conditions(observed: &Observed, dead: &BTreeSet<&Name>, list: &mut
     if let Some(error) = &view.store_error {
         add(Reason::StoreUnavailable, HOST, error.clone());
     }
-    for gateway in &view.without_failover {
-        let message =
-            "its trunks are on several hosts, but none takes over from a host that crashes";
-        add(Reason::NoFailover, &format!("gatewayBridges/{gateway}"), message.to_owned());
-    }
-    for fault in &observed.vlan_faults {
-        add(fault.reason(), &fault.object(), fault.to_string());
-    }
-    // A member with a failed store does not know the current forwarders either.
-    for waiting in view.waiting.iter().filter(|_| view.store_error.is_none()) {
-        let gateway = format!("gatewayBridges/{}", waiting.gateway);
-        add(Reason::VlansWaiting, &gateway, waiting.to_string());
-    }
-    // Without a lease forwarding has already stopped, so omit single-failure warnings.
-    for (gateway, what) in view.single_failures.iter().filter(|_| !has_lost_lease(view)) {
-        add(Reason::SingleFailure, &format!("gatewayBridges/{gateway}"), what.clone());
+    for found in observed.coverage.conditions() {
+        // Without a lease forwarding has already stopped, so omit single-failure warnings.
+        if found.reason != Reason::SingleFailure || !has_lost_lease(view) {
+            add(found.reason, &found.object(), found.message);
+        }
     }
     for (host, by, age) in &view.drained {
         add(
@@ -78,9 +69,6 @@ pub(super) fn conditions(observed: &Observed, dead: &BTreeSet<&Name>, list: &mut
         };
         add(reason, &format!("certificates/{}", expiry.usage.word()), expiry.message.clone());
     }
-    for (reason, member, message) in member_conditions(view, dead) {
-        add(reason, &format!("members/{member}"), message);
-    }
     if let Some(why) = &observed.api_error {
         add(Reason::ApiUnserved, HOST, why.clone());
     }
@@ -97,6 +85,24 @@ pub(super) fn conditions(observed: &Observed, dead: &BTreeSet<&Name>, list: &mut
         );
         add(Reason::OnTrial, HOST, message);
     }
+    for (reason, member, message) in member_conditions(view, dead) {
+        let remedy =
+            takeover_remedy(&observed.coverage, member).filter(|_| reason == Reason::MemberSilent);
+        list.push(Condition {
+            remedy,
+            ..Condition::new(reason, format!("members/{member}"), message)
+        });
+    }
+}
+
+/// Returns the remedy for a silent gateway whose VLANs all pass on others.
+fn takeover_remedy(coverage: &Coverage, member: &Name) -> Option<String> {
+    let own = || coverage.verdicts.iter().filter(|one| one.legs_on(member).next().is_some());
+    let heirs: BTreeSet<&Name> = own().flat_map(VlanVerdict::forwarders).collect();
+    (!heirs.is_empty() && !heirs.contains(member) && own().all(|one| one.state.passes())).then(|| {
+        let heirs = abridge(heirs, 3);
+        format!("Its VLANs pass on {heirs}. Start {member}, or repair its network, to have a backup again.")
+    })
 }
 
 /// Returns the conditions of other members.
@@ -153,9 +159,10 @@ fn format_age(age: Duration) -> String {
 #[cfg(test)]
 mod tests {
     use ::cluster::security::expiry::{Expiry, Usage};
-    use bridge_model::replicated::{RotationPhase, RotationProgress, Waiting};
+    use bridge_model::replicated::{RotationPhase, RotationProgress};
     use bridge_model::topology::VlanSet;
     use bridge_model::types::Revision;
+    use failover::coverage::VlanState;
 
     use super::*;
 
@@ -194,21 +201,9 @@ mod tests {
             }],
             unleased: Some(minute),
             lost_arbiters: Vec::new(),
-            without_failover: vec!["gw".parse().unwrap()],
+            isolated: Vec::new(),
             pending_confirmation: Some((Revision(7), minute)),
             drained: vec![("gw-b".parse().unwrap(), "local:root".to_owned(), minute)],
-            single_failures: vec![(
-                "gw".parse().unwrap(),
-                "VLAN 10 stops if host gw-a fails".to_owned(),
-            )],
-            waiting: vec![Waiting {
-                gateway: "gw".parse().unwrap(),
-                hosts: BTreeSet::from(["gw-b".parse().unwrap()]),
-                drained: BTreeSet::new(),
-                trunk_down: BTreeSet::new(),
-                missing_and_drained: BTreeSet::new(),
-                vids: VlanSet::default(),
-            }],
         };
         let refused = Some((Revision(7), "too many bridges".to_owned()));
         let expiring =
@@ -219,16 +214,14 @@ mod tests {
             ("NO_LEADER", "host"),
             ("LEASE_LOST", "host"),
             ("REVISION_REFUSED", "host"),
-            ("NO_FAILOVER", "gatewayBridges/gw"),
-            ("VLANS_WAITING", "gatewayBridges/gw"),
             ("DRAINED", "hosts/gw-b"),
             ("CERTIFICATE_EXPIRING", "certificates/peer-ca"),
-            ("MEMBER_SILENT", "members/gw-b"),
-            ("HEARTBEAT_PATH_LOST", "members/gw-c"),
-            ("MEMBER_REFUSES", "members/gw-c"),
             ("API_UNSERVED", "host"),
             ("CA_ROTATION", "host"),
             ("ON_TRIAL", "host"),
+            ("MEMBER_SILENT", "members/gw-b"),
+            ("HEARTBEAT_PATH_LOST", "members/gw-c"),
+            ("MEMBER_REFUSES", "members/gw-c"),
         ];
         let expected = expected.map(|(reason, object)| (reason, object.to_owned()));
         assert_eq!(
@@ -239,12 +232,15 @@ mod tests {
 
     #[test]
     fn lost_arbiters_raise_lease_lost_instead_of_single_failure() {
-        let single_failures =
-            vec![("gw".parse().unwrap(), "VLAN 10 stops if host gw-a fails".to_owned())];
-        let mut observed = Observed {
-            cluster: ClusterView { single_failures, ..Default::default() },
-            ..Default::default()
-        };
+        let verdicts = vec![VlanVerdict {
+            gateway: "gw".parse().unwrap(),
+            vids: VlanSet::all(),
+            state: VlanState::NoBackup,
+            legs: Vec::new(),
+            risks: vec!["host gw-a fails".to_owned()],
+        }];
+        let coverage = Coverage { verdicts, has_several_gateways: true, ..Coverage::default() };
+        let mut observed = Observed { coverage: coverage.into(), ..Observed::default() };
         assert_eq!(reasons(&observed), [("SINGLE_FAILURE", "gatewayBridges/gw".to_owned())]);
 
         observed.cluster.lost_arbiters = ["gw-b", "w-1"].map(|name| name.parse().unwrap()).into();

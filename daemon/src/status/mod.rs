@@ -4,6 +4,7 @@ mod causes;
 pub mod certificates;
 mod cluster;
 mod groups;
+mod impact;
 mod lags;
 mod nics;
 mod overlay;
@@ -22,6 +23,7 @@ use fwd::counters::{CounterSlots, Owner, PortSlot};
 use wire;
 
 use self::causes::Facts;
+use self::impact::Impact;
 pub use self::summary::{summary, wire_severity};
 use crate::state::conditions::{Condition, Reason, sort};
 use crate::state::interface::{Absence, Interface, Presence};
@@ -106,12 +108,17 @@ fn collect(shared: &Shared, site: &SiteView, now: Duration, scope: Scope) -> Vec
     list.extend(observed.reuse.iter().cloned());
     overload(&observed, &mut list);
     let left_out = lags::all_left_out(shared, site);
-    causes::fold(&mut list, Facts { site, cluster: &observed.cluster, left_out: &left_out });
+    let (coverage, isolated) = (&observed.coverage.clone(), &observed.cluster.isolated.clone());
+    causes::fold(
+        &mut list,
+        Facts { site, coverage, cluster: &observed.cluster, left_out: &left_out },
+    );
     drop(observed);
     if scope == Scope::Host {
         mac_table(shared, &mut list);
     }
     list.extend(shared.fabric.conditions.lock().iter().cloned());
+    Impact { site, coverage, isolated }.grade(&mut list);
     list
 }
 
@@ -228,11 +235,15 @@ fn ports(shared: &Shared, site: &SiteView, observed: &Observed, list: &mut Vec<C
             PortState::AdminDown => {
                 (Reason::AdminDown, "the port or its bridge is set to `admin: down`".to_owned())
             }
-            // If the VLANs have no forwarder, that condition is shown instead of standby.
+            // If the VLANs have no forwarder or the trunk is withdrawn, that condition is shown instead of standby.
             PortState::Standby
                 if cluster::has_lost_lease(&observed.cluster)
-                    || observed.vlan_faults.iter().any(|one| one.gateway == port.bridge)
-                    || observed.cluster.waiting.iter().any(|one| one.gateway == port.bridge) =>
+                    || site.view.withdrawn_trunks.contains(&port.name)
+                    || observed
+                        .coverage
+                        .of_gateway(&port.bridge)
+                        .iter()
+                        .any(|one| one.state.has_failed()) =>
             {
                 continue;
             }
@@ -276,7 +287,10 @@ fn notes(site: &SiteView, observed: &Observed, list: &mut Vec<Condition>) {
                 (Reason::SharedMedium, format!("gatewayBridges/{gateway_bridge}"))
             }
             Note::TreeOnOneHost { gateway_bridge, .. } => {
-                (Reason::NoFailover, format!("gatewayBridges/{gateway_bridge}"))
+                // The note says more than the verdicts' condition, which it replaces.
+                let object = format!("gatewayBridges/{gateway_bridge}");
+                list.retain(|one| one.reason != Reason::NoFailover || one.object != object);
+                (Reason::NoFailover, object)
             }
             Note::NativeUnlinked { trunk, .. } => (Reason::NotActive, trunk.to_string()),
             Note::UnderlayWaiting { host, interface } => {

@@ -3,7 +3,7 @@
 use cluster::host::Report;
 use proto::v1;
 
-use crate::state::conditions::{Condition, Severity};
+use crate::state::conditions::{Condition, Reason, Severity};
 
 /// Maximum length of a finding's message, in characters.
 const MESSAGE_CHARS: usize = 160;
@@ -18,16 +18,26 @@ pub fn wire_severity(severity: Severity) -> v1::condition::Severity {
 }
 
 /// Returns the root causes of the most severe of the sorted `conditions`. Each gets the severity of its worst
-/// consequence.
+/// consequence. Other members derive the health from these, so an error that costs frames comes first, and a cause
+/// stands for an error only if both cost frames or neither does.
 pub fn summary(conditions: &[Condition]) -> Vec<v1::Condition> {
     let mut findings: Vec<(Severity, &Condition)> = Vec::new();
-    for condition in conditions.iter().filter(|one| one.reason.severity() > Severity::Info) {
+    let loses_frames = |one: &&Condition| {
+        one.severity == Severity::Error && !Reason::LOSSLESS.contains(&one.reason)
+    };
+    let others =
+        conditions.iter().filter(|one| one.severity > Severity::Info && !loses_frames(one));
+    for condition in conditions.iter().filter(loses_frames).chain(others) {
         let root = condition.cause.as_ref().map(|cause| (cause.reason, &cause.object));
+        let root = root.filter(|(reason, _)| {
+            loses_frames(&condition) != Reason::LOSSLESS.contains(reason)
+                || condition.severity < Severity::Error
+        });
         let root = root.unwrap_or((condition.reason, &condition.object));
         let is_root = |one: &Condition| (one.reason, &one.object) == root;
         if !findings.iter().any(|(_, known)| is_root(known)) {
             let root = conditions.iter().find(|one| is_root(one));
-            findings.extend(root.map(|root| (condition.reason.severity(), root)));
+            findings.extend(root.map(|root| (condition.severity, root)));
         }
         if findings.len() == Report::MAX_FINDINGS {
             break;
@@ -54,7 +64,7 @@ fn first_line(message: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::conditions::{Cause, Reason};
+    use crate::state::conditions::Cause;
 
     #[test]
     fn summary_lists_top_root_causes_with_their_worst_severity() {

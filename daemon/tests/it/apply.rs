@@ -174,7 +174,7 @@ fn invalid_edit_keeps_the_running_site_and_a_full_apply_repairs_the_file() {
     assert!(failure.message.contains("site.yaml:1:"), "{}", failure.message);
     let status = client.status();
     assert_eq!(status.conditions[0].reason, "SITE_REFUSED");
-    assert_eq!(status.health(), v1::status::Health::Failed);
+    assert_eq!(status.health(), v1::status::Health::Degraded);
     assert_eq!(status.revision, first);
 
     client.apply(v1::ApplyRequest { prune: true, ..document(SITE) }).unwrap();

@@ -43,6 +43,16 @@ fn timestamps_and_durations_round_trip_as_json_strings() {
 }
 
 #[test]
+fn enum_value_of_a_newer_release_is_written_as_its_number() {
+    let cluster = v1::Cluster { health: 99, ..Default::default() };
+    let scope = v1::CredentialScope { kinds: vec![0, 99], ..Default::default() };
+
+    assert_eq!(serde_json::to_value(cluster).unwrap()["health"], 99);
+    let kinds = serde_json::json!(["RESOURCE_KIND_UNSPECIFIED", 99]);
+    assert_eq!(serde_json::to_value(scope).unwrap()["kinds"], kinds);
+}
+
+#[test]
 fn json_with_unknown_fields_from_a_newer_daemon_is_accepted() {
     let json = r#"{"revision": "7", "aFieldOfTomorrow": {"x": 1}}"#;
 

@@ -1,11 +1,15 @@
-//! Reads from a host's tables which VLANs its workers forward.
+//! Reads from a host's tables which VLANs its workers forward, and the state of its trunks.
+
+use std::collections::BTreeMap;
 
 use bridge_model::compile::{Class, FailedOver, FidTable, Link, Tables, TaggedClasses};
 use bridge_model::topology::{RedundancyMode, TrunkPort, VlanSet};
 use bridge_model::types::{InterfaceId, Name};
 
+use super::{LegState, TrunkReport, TrunkReports, trunk_hosts};
 use crate::Vids;
-use crate::gateway::{DeadlineSlot, Host};
+use crate::gateway::{DeadlineSlot, Host, is_connected};
+use crate::probing::Continuity;
 
 /// The state of a host's workers.
 #[derive(Clone, Copy, Debug)]
@@ -26,27 +30,94 @@ impl DataPlane<'_> {
     /// Returns the linked VLANs that pass between a trunk and their bridge in both directions, BUM included. `is_open`
     /// says whether a forwarding deadline is still running.
     pub fn forwarded(self, is_open: impl Fn(&DeadlineSlot) -> bool) -> Vids {
+        self.forwarded_on(&self.trunks(&BTreeMap::new(), is_open))
+    }
+
+    /// Returns the VLANs that any of these trunks forwards.
+    pub fn forwarded_on(self, trunks: &TrunkReports) -> Vids {
+        let mut forwarded = Vids::new();
+        for (name, report) in trunks.iter().filter(|(_, report)| !report.forwarded.is_empty()) {
+            if let Some(trunk) = self.host.topology.trunks.get(name) {
+                forwarded.entry(trunk.gateway_bridge.clone()).or_default().add(&report.forwarded);
+            }
+        }
+        forwarded
+    }
+
+    /// Returns the report on each trunk of this host, given what probes show of them.
+    pub fn trunks(
+        self,
+        continuity: &BTreeMap<Name, Continuity>,
+        is_open: impl Fn(&DeadlineSlot) -> bool,
+    ) -> TrunkReports {
         let has_taken_over = !self.failed_over.taken.is_empty();
         let changed = has_taken_over.then(|| self.tables.failed_over(self.failed_over));
         let running = DataPlane { tables: changed.as_ref().unwrap_or(self.tables), ..self };
         let Host { topology, view } = self.host;
-        let mut forwarded = Vids::new();
+        let (mut reports, underlay) = (TrunkReports::new(), self.underlay_fault());
         for trunk in topology.trunks.values() {
-            let here = topology.links_of_trunk(trunk).iter().filter(|link| link.host == view.host);
-            let mut interfaces = here.filter_map(|link| view.interface_id(&link.interface));
-            // All members of a LAG classify VLANs alike, so one working member is enough.
-            if let Some(id) = interfaces
-                .find(|id| self.is_working(*id) && is_open(&self.deadline_slot(trunk, *id)))
-            {
-                let gateway = &trunk.gateway_bridge;
-                forwarded.entry(gateway.clone()).or_default().add(&running.bridged(gateway, id));
+            if topology.links_of_trunk(trunk).iter().all(|link| link.host != view.host) {
+                continue;
             }
+            let gateway = &trunk.gateway_bridge;
+            // All members of a LAG classify VLANs alike, so one working member is enough.
+            let mut working = self.working_interfaces(trunk).into_iter();
+            let open = working.find(|id| is_open(&self.deadline_slot(trunk, *id)));
+            let forwarded = open.map(|id| running.bridged(gateway, id)).unwrap_or_default();
+            let mut states = self.states(trunk, continuity.get(&trunk.name));
+            if let Some(fault) = underlay {
+                let links = topology.links_of(gateway).filter(|link| self.has_vni(&link.bridge));
+                states.insert(fault, links.map(|link| link.key.vid).collect());
+            }
+            states.retain(|_, vids| !vids.is_empty());
+            reports.insert(trunk.name.clone(), TrunkReport { forwarded, states });
         }
-        forwarded.retain(|_, vids| !vids.is_empty());
-        forwarded
+        reports
     }
 
-    pub(crate) fn is_working(self, id: InterfaceId) -> bool {
+    fn states(self, trunk: &TrunkPort, seen: Option<&Continuity>) -> BTreeMap<LegState, VlanSet> {
+        let Host { topology, view } = self.host;
+        let mut linked = topology.linked_vids(&trunk.gateway_bridge);
+        let mut states = BTreeMap::new();
+        if self.working_interfaces(trunk).is_empty() || !is_connected(self.host, trunk) {
+            states.insert(LegState::Down, linked.clone());
+        } else if view.withdrawn_trunks.contains(&trunk.name) {
+            states.insert(LegState::Silent, linked.clone());
+        } else if let Some(seen) = seen.cloned() {
+            states.extend([
+                (LegState::Silent, seen.silent),
+                (LegState::Missing, seen.missing),
+                (LegState::TreeBlocked, seen.blocked),
+                (LegState::Doubtful, seen.doubtful),
+                (LegState::Passing, seen.passing),
+            ]);
+        }
+        if let Some(blocks) = view.blocked.get(&trunk.name) {
+            linked.retain(|vid| blocks.reason_for(vid).is_some());
+            states.insert(LegState::Blocked, linked);
+        }
+        states
+    }
+
+    fn underlay_fault(self) -> Option<LegState> {
+        if self.has_lost_underlay() {
+            return Some(LegState::NoUnderlay);
+        }
+        let (gateways, down) = (trunk_hosts(self.host.topology), &self.host.view.peers_down);
+        let peers = self.tables.underlay.peers.iter().map(|peer| &peer.name);
+        let mut others = peers.filter(|name| !gateways.contains(name)).peekable();
+        let are_down = others.peek().is_some() && others.all(|name| down.contains(name));
+        are_down.then_some(LegState::NoTunnel)
+    }
+
+    pub(crate) fn working_interfaces(self, trunk: &TrunkPort) -> Vec<InterfaceId> {
+        let Host { topology, view } = self.host;
+        let here = topology.links_of_trunk(trunk).iter().filter(|link| link.host == view.host);
+        let interfaces = here.filter_map(|link| view.interface_id(&link.interface));
+        interfaces.filter(|id| self.is_working(*id)).collect()
+    }
+
+    fn is_working(self, id: InterfaceId) -> bool {
         let has_carrier = self.host.view.interface(id).is_some_and(|one| one.link == Link::Up);
         has_carrier && !self.stalled.contains(&id)
     }
@@ -89,8 +160,12 @@ impl DataPlane<'_> {
     }
 
     fn is_tunnelled(self, domain: &FidTable) -> bool {
+        domain.owner.as_ref().is_some_and(|bridge| self.has_vni(bridge))
+    }
+
+    fn has_vni(self, bridge: &Name) -> bool {
         let Host { topology, view } = self.host;
-        let bridge = domain.owner.as_ref().and_then(|name| topology.bridges.get(name));
+        let bridge = topology.bridges.get(bridge);
         bridge.is_some_and(|one| one.vni.is_some() || view.fabric.vnis.contains_key(&one.name))
     }
 }

@@ -1,22 +1,31 @@
-//! Finds the linked VLANs that have no working forwarder, or several.
+//! Gives each VLAN its verdict. The design is in `docs/design/verdicts.md`.
 //!
-//! Each host reads the VLANs that it forwards from its [`DataPlane`] and reports them to the other members. Each member
+//! Each host reads the state of its trunks from its [`DataPlane`] and reports it to the other members. Each member
 //! combines the reports into [`Evidence`], which its [`Monitor`] compares with the site. Assignments and elections are
-//! not consulted, so a mistake in them cannot hide an outage.
+//! not asked who forwards, so a mistake in them cannot hide an outage.
 
 mod data_plane;
 mod evidence;
+mod leg;
 #[cfg(test)]
 mod tests;
+mod verdict;
+mod walk;
+mod wording;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
-use bridge_model::topology::{Topology, VlanSet};
-use bridge_model::types::Name;
+use bridge_model::replicated::Replicated;
+use bridge_model::topology::Topology;
+use bridge_model::types::{Name, VlanId};
 
 pub use self::data_plane::DataPlane;
-pub use self::evidence::{Evidence, Sightings, trunk_hosts};
+pub use self::evidence::{Evidence, MemberReport, Observer, Sightings, trunk_hosts};
+pub use self::leg::{Leg, LegState, TrunkReport, TrunkReports};
+pub use self::verdict::{VlanState, VlanVerdict};
+pub use self::wording::VlanCondition;
 use crate::{Timing, Vids, vids};
 
 /// Maximum age of a member's forwarding report; older reports are ignored. Members report every second.
@@ -26,116 +35,87 @@ pub const FRESH: Duration = Duration::from_millis(2500);
 /// forwarder's last report cannot make its successor look like a duplicate.
 pub const HOLD: Duration = Duration::from_secs(3);
 
-/// One member's finding of which linked VLANs have no forwarder, or several.
+/// One member's verdicts on the VLANs of the site.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Coverage {
-    /// The VLANs that no host forwards.
-    pub unforwarded: Vids,
-    /// The VLANs that several hosts forward.
-    pub duplicated: Vids,
-    /// The forwarding state of each host, from which these findings were computed.
+    /// Sorted by gateway bridge. Each VLAN in service is in exactly one.
+    pub verdicts: Vec<VlanVerdict>,
+    /// The gateway bridges whose trunks are on several hosts, none of which replaces one that crashes.
+    pub without_failover: Vec<Name>,
+    /// Whether the cluster has a second gateway. Without one, nobody needs to be told of single points of failure.
+    pub has_several_gateways: bool,
     pub evidence: Evidence,
 }
 
 impl Coverage {
-    /// Computes the VLAN coverage at one instant. The members' reports differ in age, so the result can be wrong while
-    /// VLANs move.
-    pub fn of(site: &Topology, evidence: Evidence) -> Self {
-        let (mut forwarded, mut duplicated) = (Vids::new(), Vids::new());
-        for of_host in evidence.forwarding.values() {
-            let mut again = of_host.clone();
-            vids::keep(&mut again, &forwarded);
-            vids::add(&mut duplicated, &again);
-            vids::add(&mut forwarded, of_host);
+    /// Computes the verdicts at one instant. The members' reports differ in age, so a VLAN that moves can seem down or
+    /// duplicated.
+    pub fn of(state: &Replicated, evidence: Evidence) -> Self {
+        walk::judge(state, &walk::in_service(state), evidence)
+    }
+
+    /// The verdicts on the VLANs of one gateway bridge.
+    pub fn of_gateway(&self, gateway: &Name) -> &[VlanVerdict] {
+        let rest = &self.verdicts[self.verdicts.partition_point(|one| one.gateway < *gateway)..];
+        &rest[..rest.partition_point(|one| one.gateway == *gateway)]
+    }
+
+    /// The verdict on a VLAN, if it is in service.
+    pub fn verdict(&self, gateway: &Name, vid: VlanId) -> Option<&VlanVerdict> {
+        self.of_gateway(gateway).iter().find(|one| one.vids.contains(vid))
+    }
+
+    /// The worst state of any VLAN.
+    pub fn worst(&self) -> Option<VlanState> {
+        self.verdicts.iter().map(|one| one.state).max()
+    }
+
+    /// The VLANs whose verdict satisfies `test`.
+    pub fn vlans(&self, test: impl Fn(&VlanVerdict) -> bool) -> Vids {
+        let mut found = Vids::new();
+        for one in self.verdicts.iter().filter(|one| test(one)) {
+            found.entry(one.gateway.clone()).or_default().add(&one.vids);
         }
-        let missing = vids::without(&carried(site, |_| true), &forwarded);
-        let uncertain = carried(site, |host| evidence.unknown.contains(host));
-        let unforwarded = in_service(site, &vids::without(&missing, &uncertain));
-        Self { unforwarded, duplicated: in_service(site, &duplicated), evidence }
+        found
     }
 
-    /// Whether a VLAN is known to have no forwarder, or several.
-    pub fn has_failed(&self) -> bool {
-        !self.unforwarded.is_empty() || !self.duplicated.is_empty()
+    /// Counts the VLANs whose verdict satisfies `test`.
+    pub fn count(&self, test: impl Fn(&VlanVerdict) -> bool) -> usize {
+        self.verdicts.iter().filter(|one| test(one)).map(|one| one.vids.len()).sum()
     }
-
-    /// The hosts that forward any of these VLANs.
-    pub fn forwarders(&self, gateway: &Name, vids: &VlanSet) -> BTreeSet<&Name> {
-        let overlaps = |of_host: &Vids| {
-            of_host.get(gateway).is_some_and(|those| !those.intersection(vids).is_empty())
-        };
-        let hosts = self.evidence.forwarding.iter().filter(|(_, of_host)| overlaps(of_host));
-        hosts.map(|(host, _)| host).collect()
-    }
-
-    /// Counts the VLANs in `vids` that are in service, and that `host` is not known to forward.
-    pub fn not_forwarded_by(
-        &self,
-        site: &Topology,
-        host: &Name,
-        (gateway, vids): (&Name, &VlanSet),
-    ) -> usize {
-        let mut missing: Vids = [(gateway.clone(), vids.clone())].into();
-        if let Some(forwarded) = self.evidence.forwarding.get(host) {
-            missing = vids::without(&missing, forwarded);
-        }
-        in_service(site, &missing).values().map(VlanSet::len).sum()
-    }
-
-    /// The VLANs in `vids` that no host is known to forward.
-    pub fn without_forwarded(&self, gateway: &Name, vids: &VlanSet) -> VlanSet {
-        let forwarded =
-            self.evidence.forwarding.values().filter_map(|of_host| of_host.get(gateway));
-        forwarded.fold(vids.clone(), |rest, those| rest.difference(those))
-    }
-}
-
-/// The linked VLANs of the trunks that are administratively up on the hosts that satisfy `test`.
-fn carried(site: &Topology, test: impl Fn(&Name) -> bool) -> Vids {
-    let mut carried = Vids::new();
-    for trunk in site.trunks.values().filter(|trunk| trunk.admin.is_up()) {
-        let gateway = &trunk.gateway_bridge;
-        if site.gateway_bridges.get(gateway).is_some_and(|gateway| gateway.admin.is_up())
-            && site.links_of_trunk(trunk).iter().any(|link| test(&link.host))
-        {
-            let vids = site.carried_vids(trunk).intersection(&site.linked_vids(gateway));
-            carried.entry(gateway.clone()).or_default().add(&vids);
-        }
-    }
-    carried
-}
-
-/// The VLANs in `all` that are linked to a bridge which is administratively up.
-fn in_service(site: &Topology, all: &Vids) -> Vids {
-    let is_up = |bridge: &Name| site.bridges.get(bridge).is_some_and(|bridge| bridge.admin.is_up());
-    let mut found = Vids::new();
-    for (gateway, vids) in all {
-        let links = site.links_of(gateway).filter(|link| vids.contains(link.key.vid));
-        for link in links.filter(|link| is_up(&link.bridge)) {
-            found.entry(gateway.clone()).or_default().insert(link.key.vid);
-        }
-    }
-    found
 }
 
 /// Reports the faults that last longer than a switchover, and clears them as soon as they end.
 #[derive(Debug, Default)]
 pub struct Monitor {
-    unforwarded: Onsets,
-    duplicated: Onsets,
+    /// The site for which `in_service` was computed, which is slow on a large one.
+    site: Arc<Topology>,
+    in_service: Vids,
+    onsets: Onsets,
 }
 
 impl Monitor {
-    /// Returns the VLANs that have had no forwarder, or several, in every call for at least [`HOLD`] plus the slack of
-    /// the site's timers.
-    pub fn evaluate(&mut self, now: Duration, site: &Topology, evidence: Evidence) -> Coverage {
-        let hold = HOLD + Timing::of(site.failover_timers()).slack;
-        let Coverage { unforwarded, duplicated, evidence } = Coverage::of(site, evidence);
-        Coverage {
-            unforwarded: self.unforwarded.persistent_faults(now, hold, unforwarded),
-            duplicated: self.duplicated.persistent_faults(now, hold, duplicated),
-            evidence,
+    /// Returns the verdicts. A VLAN that has failed is unknown until it has done so in every call for [`HOLD`] plus the
+    /// slack of the site's timers.
+    pub fn evaluate(&mut self, now: Duration, state: &Replicated, evidence: Evidence) -> Coverage {
+        if !Arc::ptr_eq(&self.site, &state.topology) {
+            (self.site, self.in_service) = (Arc::clone(&state.topology), walk::in_service(state));
         }
+        let hold = HOLD + Timing::of(self.site.failover_timers()).slack;
+        let mut coverage = walk::judge(state, &self.in_service, evidence);
+        let failed = coverage.vlans(|one| one.state.has_failed());
+        let recent =
+            vids::without(&failed, &self.onsets.persistent_faults(now, hold, failed.clone()));
+        for mut one in std::mem::take(&mut coverage.verdicts) {
+            if let Some(recent) = recent.get(&one.gateway) {
+                let (vids, state) = (one.vids.intersection(recent), VlanState::Unknown);
+                coverage.verdicts.push(VlanVerdict { vids, state, ..one.clone() });
+                one.vids = one.vids.difference(recent);
+            }
+            coverage.verdicts.push(one);
+        }
+        coverage.verdicts.retain(|one| !one.vids.is_empty());
+        coverage
     }
 }
 

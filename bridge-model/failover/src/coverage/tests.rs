@@ -1,4 +1,4 @@
-use std::sync::Arc;
+mod verdicts;
 
 use bridge_model::assignment::{Assignment, Assignments, DfPair, DfTable};
 use bridge_model::catalog::reason::DropReason;
@@ -6,7 +6,8 @@ use bridge_model::compile::{
     FailedOver, HostView, InterfaceView, Leases, Link, Numbering, compile,
 };
 use bridge_model::replicated::NodeId;
-use bridge_model::types::{InterfaceId, MacAddr, VlanId};
+use bridge_model::topology::VlanSet;
+use bridge_model::types::{InterfaceId, MacAddr};
 
 use super::*;
 use crate::gateway::Host;
@@ -42,65 +43,6 @@ fn name(name: &str) -> Name {
 fn vlans(raw: &[u16]) -> Vids {
     let vids: VlanSet = raw.iter().map(|raw| VlanId::new(*raw).unwrap()).collect();
     (!vids.is_empty()).then(|| (name("gw"), vids)).into_iter().collect()
-}
-
-/// The reporting member, the host that it reports on, and that host's VLANs.
-type Sighting<'a> = (&'a str, &'a str, Option<&'a [u16]>);
-
-fn evidence(sightings: &[Sighting<'_>], may_be_cut_off: bool) -> Evidence {
-    let mut reports: BTreeMap<Name, Sightings> = BTreeMap::new();
-    for (by, of, vids) in sightings {
-        reports.entry(name(by)).or_default().insert(name(of), vids.map(vlans));
-    }
-    Evidence::gather(&site(), &reports, may_be_cut_off)
-}
-
-#[track_caller]
-fn check(sightings: &[Sighting<'_>], unforwarded: &[u16], duplicated: &[u16]) {
-    let found = Coverage::of(&site(), evidence(sightings, false));
-    assert_eq!((found.unforwarded, found.duplicated), (vlans(unforwarded), vlans(duplicated)));
-}
-
-const A: Sighting<'_> = ("a", "a", Some(&[10, 30]));
-
-#[test]
-fn each_vlan_in_service_needs_exactly_one_forwarder() {
-    check(&[A, ("b", "b", Some(&[20]))], &[], &[]);
-    check(&[A, ("b", "b", Some(&[]))], &[20], &[]);
-    check(&[A, ("b", "b", Some(&[10, 20]))], &[], &[10]);
-    check(&[], &[10, 20, 30], &[]);
-}
-
-#[test]
-fn gateway_without_management_link_is_evaluated_from_its_peers_report() {
-    check(&[A, ("a", "b", Some(&[20]))], &[], &[]);
-    check(&[A, ("a", "b", Some(&[]))], &[20], &[]);
-    check(&[A, ("a", "b", None)], &[], &[]);
-    check(&[A, ("a", "b", Some(&[20])), ("b", "b", Some(&[]))], &[20], &[]);
-}
-
-#[test]
-fn host_with_old_release_is_assumed_to_forward_only_its_trunk_vlans() {
-    check(&[("a", "a", Some(&[])), ("b", "b", None)], &[30], &[]);
-}
-
-#[test]
-fn minority_member_does_not_report_vlans_of_silent_hosts_as_unforwarded() {
-    let unforwarded = |minority| Coverage::of(&site(), evidence(&[A], minority)).unforwarded;
-    assert_eq!([unforwarded(false), unforwarded(true)], [vlans(&[20]), vlans(&[])]);
-}
-
-#[test]
-fn each_unforwarded_vlan_is_reported_after_its_own_hold_time_and_cleared_at_once() {
-    let (mut monitor, step) = (Monitor::default(), Duration::from_millis(1));
-    let mut unforwarded = |now, forwarded: &[u16]| {
-        monitor.evaluate(now, &site(), evidence(&[("a", "a", Some(forwarded))], false)).unforwarded
-    };
-    assert_eq!(unforwarded(step, &[20, 30]), vlans(&[]));
-    assert_eq!(unforwarded(HOLD, &[30]), vlans(&[]));
-    assert_eq!(unforwarded(HOLD + step, &[30]), vlans(&[10]));
-    assert_eq!(unforwarded(HOLD * 2, &[10, 30]), vlans(&[20]));
-    assert_eq!(unforwarded(HOLD * 3, &[30]), vlans(&[20]));
 }
 
 /// The worker state of host `a`, which is DF of VLANs 10, 30 and 40, and backup of VLAN 20.

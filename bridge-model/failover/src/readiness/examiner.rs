@@ -9,13 +9,16 @@ use bridge_model::types::{InterfaceId, Name, Vni};
 
 use super::survey::trunk_hosts;
 use super::{Fault, Readiness, Reason};
-use crate::coverage::DataPlane;
-use crate::gateway::{DeadlineSlot, Host, is_connected};
+use crate::coverage::{DataPlane, LegState, TrunkReport};
+use crate::gateway::{DeadlineSlot, Host};
+use crate::probing::Continuity;
 
 /// The state of one gateway that decides whether its links are ready.
 #[derive(Clone, Copy, Debug)]
 pub struct Examiner<'a> {
     pub plane: DataPlane<'a>,
+    /// What probes show of each trunk.
+    pub continuity: &'a BTreeMap<Name, Continuity>,
     /// Whether the host has a controller and it is down.
     pub is_controller_down: bool,
 }
@@ -41,7 +44,7 @@ impl Examiner<'_> {
         let pass = Pass {
             examiner: self,
             tables,
-            trunks: local_trunks(plane, is_open),
+            trunks: local_trunks(self, is_open),
             peers: peers.map(|peer| (&peer.name, is_up(peer))).collect(),
             controller: controller.unwrap_or_default(),
             has_lost_underlay: plane.has_lost_underlay(),
@@ -60,27 +63,26 @@ struct LocalTrunk<'a> {
     trunk: &'a TrunkPort,
     /// A working interface. All members of a LAG classify VLANs alike.
     interface: Option<InterfaceId>,
+    report: TrunkReport,
     is_open: bool,
     is_mlag: bool,
 }
 
 fn local_trunks(
-    plane: DataPlane<'_>,
+    Examiner { plane, continuity, .. }: Examiner<'_>,
     is_open: impl Fn(&DeadlineSlot) -> bool,
 ) -> Vec<LocalTrunk<'_>> {
-    let Host { topology, view } = plane.host;
+    let topology = plane.host.topology;
     let mut trunks = Vec::new();
-    for trunk in topology.trunks.values().filter(|trunk| trunk.admin.is_up()) {
-        let links = topology.links_of_trunk(trunk);
-        if links.iter().all(|link| link.host != view.host) {
+    for (name, report) in plane.trunks(continuity, &is_open) {
+        let Some(trunk) = topology.trunks.get(&name).filter(|it| it.admin.is_up()) else {
             continue;
-        }
-        let here = links.iter().filter(|link| link.host == view.host);
-        let interfaces = here.filter_map(|link| view.interface_id(&link.interface));
-        let working: Vec<_> = interfaces.filter(|id| plane.is_working(*id)).collect();
+        };
+        let working = plane.working_interfaces(trunk);
         let gateway = topology.gateway_bridges.get(&trunk.gateway_bridge);
         trunks.push(LocalTrunk {
             trunk,
+            report,
             interface: working.first().copied(),
             is_open: working.iter().any(|id| is_open(&plane.deadline_slot(trunk, *id))),
             is_mlag: gateway.is_some_and(|gateway| gateway.mode == RedundancyMode::Mlag),
@@ -128,6 +130,7 @@ impl<'a> Pass<'a> {
         let fault = faults.entry(bridge.name.clone());
         let fault = fault.or_insert_with(|| self.bridge_fault(bridge, vni, domain)).clone();
         Some(if is_forwarder {
+            let fault = self.forwarder_fault(key).or(fault);
             Readiness { forwarder: Some(view.host.clone()), vni, fault }
         } else {
             fault.unwrap_or_else(|| self.idle_fault(key)).into()
@@ -156,27 +159,32 @@ impl<'a> Pass<'a> {
         found.max_by_key(|ingress| ingress.is_forwarder)
     }
 
+    /// Says why frames may not pass on the trunks on which this host forwards a link.
+    fn forwarder_fault(&self, key: &LinkKey) -> Option<Fault> {
+        let forwarding = self.trunks_of(key).filter(|it| it.report.forwarded.contains(key.vid));
+        let best = forwarding.max_by_key(|it| it.report.state(key.vid))?;
+        (!best.report.state(key.vid).is_usable()).then(|| self.trunk_fault(best, key))
+    }
+
     /// Says why this host is not the forwarder of a link.
     fn idle_fault(&self, key: &LinkKey) -> Fault {
-        let host = self.examiner.plane.host;
-        let (view, here) = (host.view, &host.view.host);
-        let blocked = self.trunks_of(key).find_map(|LocalTrunk { trunk, .. }| {
-            Some((&trunk.name, view.blocked.get(&trunk.name)?.reason_for(key.vid)?))
-        });
-        let works = |local: &LocalTrunk<'_>| {
-            local.interface.is_some()
-                && is_connected(host, local.trunk)
-                && !view.withdrawn_trunks.contains(&local.trunk.name)
+        let faults = self.trunks_of(key).map(|local| self.trunk_fault(local, key));
+        let first = faults.min_by_key(|fault| fault.reason);
+        first.unwrap_or_else(|| Fault::not_programmed(&self.examiner.plane.host.view.host))
+    }
+
+    fn trunk_fault(&self, local: &LocalTrunk<'_>, key: &LinkKey) -> Fault {
+        let (state, here) = (local.report.state(key.vid), &self.examiner.plane.host.view.host);
+        let is_forwarded = local.report.forwarded.contains(key.vid);
+        let reason = match state {
+            LegState::Blocked => Reason::Blocked,
+            LegState::TreeBlocked if is_forwarded => Reason::Blocked,
+            LegState::Doubtful if is_forwarded => Reason::Unknown,
+            LegState::Missing => Reason::VlanMissing,
+            LegState::Down | LegState::Silent | LegState::TreeBlocked => Reason::TrunkDown,
+            _ => Reason::NoForwarder,
         };
-        let (reason, what) = if let Some((trunk, why)) = blocked {
-            (Reason::Blocked, format!("{here} has blocked the VLAN on trunks/{trunk} as {why}"))
-        } else if self.examiner.plane.is_cut_off {
-            (Reason::NoForwarder, format!("{here} has lost its underlay"))
-        } else if self.trunks_of(key).any(works) {
-            (Reason::NoForwarder, format!("{here} has a working trunk, but is not the forwarder"))
-        } else {
-            (Reason::TrunkDown, format!("no trunk of {here} that carries the VLAN works"))
-        };
+        let what = state.describe(here, &local.trunk.name, "the VLAN");
         Fault::new(reason, format!("{what}; see `sluice status --all-hosts`"))
     }
 

@@ -28,12 +28,13 @@ pub enum Reason {
     NotBound,
     ControllerDown,
     NoTunnel,
+    VlanMissing,
     NoForwarder,
     TrunkDown,
 }
 
 impl Reason {
-    const ALL: [Self; 11] = [
+    const ALL: [Self; 12] = [
         Self::AdminDown,
         Self::NoTrunk,
         Self::Duplicated,
@@ -43,6 +44,7 @@ impl Reason {
         Self::NotBound,
         Self::ControllerDown,
         Self::NoTunnel,
+        Self::VlanMissing,
         Self::NoForwarder,
         Self::TrunkDown,
     ];
@@ -59,6 +61,7 @@ impl Reason {
             Self::NotBound => "NOT_BOUND",
             Self::ControllerDown => "CONTROLLER_DOWN",
             Self::NoTunnel => "NO_TUNNEL",
+            Self::VlanMissing => "VLAN_MISSING",
             Self::NoForwarder => "NO_FORWARDER",
             Self::TrunkDown => "TRUNK_DOWN",
         }
@@ -71,7 +74,7 @@ impl Reason {
 
     /// Whether a gateway that gives this reason is known to accept no frames of the VLAN.
     const fn is_passive(self) -> bool {
-        matches!(self, Self::Blocked | Self::NoForwarder | Self::TrunkDown)
+        matches!(self, Self::Blocked | Self::VlanMissing | Self::NoForwarder | Self::TrunkDown)
     }
 }
 

@@ -7,7 +7,7 @@ use bridge_model::topology::{Index, Kind, LinkKey, ObjectRef, RedundancyMode, To
 use bridge_model::types::{Name, Revision};
 
 use super::{Fault, HostLinks, Readiness, Reason};
-use crate::coverage::Coverage;
+use crate::coverage::{Coverage, VlanState};
 
 /// The hosts with a trunk that is administratively up and carries a link.
 pub(super) fn trunk_hosts<'a>(
@@ -67,7 +67,7 @@ impl Survey<'_> {
         let (forwarders, others): (Vec<_>, Vec<_>) = answers.partition(|it| it.forwarder.is_some());
         let mut faults = others.into_iter().filter_map(|answer| answer.fault);
         // During a switchover both gateways can have answered as the forwarder.
-        let Some(mut found) = forwarders.into_iter().next() else {
+        let Some(mut found) = forwarders.into_iter().min_by_key(|it| it.fault.is_some()) else {
             let fault = faults.min_by_key(|fault| fault.reason).unwrap_or_else(|| {
                 let message = "no gateway with a trunk for the VLAN is running".to_owned();
                 Fault::new(Reason::NoForwarder, message)
@@ -87,7 +87,7 @@ impl Survey<'_> {
     fn site_fault(&self, link: &VlanLink, hosts: &BTreeSet<&Name>) -> Option<Fault> {
         let (site, bridge) = (&self.state.topology, &link.bridge);
         let LinkKey { gateway_bridge: gateway, vid, .. } = &link.key;
-        let duplicated = self.coverage.duplicated.get(gateway);
+        let verdict = self.coverage.verdict(gateway, *vid);
         let (reason, message) = if site.bridges.get(bridge).is_some_and(|it| !it.admin.is_up()) {
             (Reason::AdminDown, format!("bridges/{bridge} has `admin: down`"))
         } else if site.gateway_bridges.get(gateway).is_some_and(|it| !it.admin.is_up()) {
@@ -95,7 +95,7 @@ impl Survey<'_> {
         } else if hosts.is_empty() {
             let what = format!("no trunk of gatewayBridges/{gateway} carries VLAN {vid}");
             (Reason::NoTrunk, format!("{what}; add one, or check `allowed`, `admin` and `host`"))
-        } else if duplicated.is_some_and(|vids| vids.contains(*vid)) {
+        } else if verdict.is_some_and(|verdict| verdict.state == VlanState::Duplicated) {
             let message = "several gateways forward the VLAN; see `sluice status`";
             (Reason::Duplicated, message.to_owned())
         } else {

@@ -12,8 +12,9 @@ use bridge_model::types::{MacAddr, VlanId};
 
 use super::*;
 use crate::Vids;
-use crate::coverage::{Coverage, DataPlane};
+use crate::coverage::{Coverage, DataPlane, VlanState, VlanVerdict};
 use crate::gateway::Host;
+use crate::probing::Continuity;
 
 /// Gateway `a` is the DF of VLAN 10, `b` is its backup, and `c` has the bridge's only access port.
 const SITE: &str = "
@@ -52,6 +53,7 @@ struct Gateway {
     is_open: bool,
     is_controller_down: bool,
     unresolved: BTreeSet<Name>,
+    continuity: BTreeMap<Name, Continuity>,
 }
 
 impl Gateway {
@@ -68,17 +70,17 @@ impl Gateway {
             open: if host == "a" { vlan() } else { Vids::new() },
             ..Leases::none()
         });
-        let (failed_over, unresolved) = Default::default();
-        Self { view, failed_over, is_open: true, is_controller_down: false, unresolved }
+        let (failed_over, unresolved, continuity) = Default::default();
+        Self { view, failed_over, is_open: true, is_controller_down: false, unresolved, continuity }
     }
 
     fn answer(&self, topology: &Topology) -> HostLinks {
-        let Self { view, failed_over, is_controller_down, .. } = self;
+        let Self { view, failed_over, is_controller_down, continuity, .. } = self;
         let tables = &compile(topology, view, &mut Numbering::default()).unwrap().tables;
         let host = Host { topology, view };
         let plane = DataPlane { host, tables, failed_over, stalled: &[], is_cut_off: false };
         let keys: Vec<_> = topology.vlan_links.keys().cloned().collect();
-        let examiner = Examiner { plane, is_controller_down: *is_controller_down };
+        let examiner = Examiner { plane, continuity, is_controller_down: *is_controller_down };
         let links =
             examiner.examine(&keys, |_| self.is_open, |peer| !self.unresolved.contains(&peer.name));
         HostLinks { revision: REVISION, links }
@@ -166,6 +168,22 @@ fn trunk_faults_are_reported_when_no_gateway_forwards() {
 }
 
 #[test]
+fn link_is_not_ready_if_probes_speak_against_its_forwarder() {
+    let (all, none) = (VlanSet::all, Continuity::default);
+    for (seen, expected) in [
+        (Continuity { passing: all(), ..none() }, "ready a 7"),
+        (Continuity { missing: all(), ..none() }, "VLAN_MISSING a 7"),
+        (Continuity { silent: all(), ..none() }, "TRUNK_DOWN a 7"),
+        (Continuity { blocked: all(), ..none() }, "BLOCKED a 7"),
+        (Continuity { doubtful: all(), ..none() }, "UNKNOWN a 7"),
+    ] {
+        let on = |trunk| BTreeMap::from([(name(trunk), seen.clone())]);
+        assert_eq!(with_gateways(SITE, |a, _| a.continuity = on("ta")), expected);
+        assert_eq!(with_gateways(SITE, |_, b| b.continuity = on("tb")), "ready a 7");
+    }
+}
+
+#[test]
 fn forwarder_must_reach_one_other_port_of_the_bridge() {
     let lose_c = |a: &mut Gateway, _: &mut Gateway| _ = a.view.peers_down.insert(name("c"));
     assert_eq!(with_gateways(SITE, lose_c), "NO_TUNNEL a 7");
@@ -233,7 +251,10 @@ fn forwarder_that_gives_no_answer_never_counts_as_ready() {
 
 #[test]
 fn vlan_with_two_forwarders_is_not_ready() {
-    let coverage = Coverage { duplicated: vlan(), ..Coverage::default() };
+    let (gateway, vids) = vlan().pop_first().unwrap();
+    let (legs, risks) = Default::default();
+    let verdicts = vec![VlanVerdict { gateway, vids, state: VlanState::Duplicated, legs, risks }];
+    let coverage = Coverage { verdicts, ..Coverage::default() };
     assert_eq!(surveyed(SITE, |_, _| (), |_| (), &coverage), "DUPLICATED");
 }
 

@@ -10,6 +10,6 @@ mod steps;
 #[cfg(test)]
 mod tests;
 
-pub use obstacles::{Obstacle, Obstacles, obstacles};
+pub use obstacles::{Obstacle, Obstacles, add_verdicts, obstacles};
 pub use plan::{Move, Plan, Share};
 pub use steps::{Rebalancer, Step};

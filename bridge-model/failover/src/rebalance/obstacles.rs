@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use bridge_model::assignment::{Assignment, Assignments};
 use bridge_model::replicated::{NodeId, Replicated};
-use bridge_model::types::Name;
+use bridge_model::types::{Name, VlanId};
 
+use crate::coverage::{Coverage, LegState};
 use crate::member::Overview;
 
 /// The reason why a host takes no part in a rebalance.
@@ -18,8 +19,12 @@ pub enum Obstacle {
     Detached,
     /// The host cannot use the segment, for example because trunk probes have withdrawn its trunk.
     Unusable,
-    /// The host works again, but is not steady yet or waits for the next assignment.
+    /// The host works again, but waits for the next assignment.
     Returning,
+    /// The host has not been heard for long, because either it or the observer has just started.
+    Unsteady,
+    /// No trunk of the host is known to be good for this VLAN.
+    Fails(VlanId),
     /// The host reports the condition with this name, so some VLAN might not work there.
     Reports(&'static str),
 }
@@ -37,6 +42,13 @@ impl Obstacle {
                 "its trunk, underlay or controller does not work; see `sluice status --host {host}`"
             ),
             Self::Returning => "it has only just come back; try again in a few seconds".into(),
+            Self::Unsteady => {
+                "the member that answers has only just begun to hear it; try again in a few seconds"
+                    .into()
+            }
+            Self::Fails(vid) => {
+                format!("VLAN {vid} may not pass there; see `sluice status --host {host}`")
+            }
             Self::Reports(reason) => {
                 format!("it reports {reason}; see `sluice status --host {host}`")
             }
@@ -66,6 +78,21 @@ pub fn obstacles(state: &Replicated, overview: &Overview) -> Obstacles {
     found
 }
 
+/// Adds an obstacle for each running host that the verdicts rule out for one of its VLANs.
+pub fn add_verdicts(obstacles: &mut Obstacles, state: &Replicated, coverage: &Coverage) {
+    for verdict in &coverage.verdicts {
+        let running = verdict.hosts(|leg| leg.state != LegState::Absent);
+        for host in running.difference(&verdict.hosts(|leg| leg.state.is_usable())) {
+            if let Some((member, vid)) = state.members.by_name(host).zip(verdict.vids.iter().next())
+            {
+                obstacles
+                    .entry((verdict.gateway.clone(), member.id))
+                    .or_insert(Obstacle::Fails(vid));
+            }
+        }
+    }
+}
+
 fn observed(
     current: &Assignment,
     overview: &Overview,
@@ -78,12 +105,14 @@ fn observed(
     };
     let has_failed = overview.failed.members.contains(&host)
         || view.claimed == current.generation && view.given_up.contains(&index);
-    let is_back = view.is_steady && view.flags.ready && current.admits(host, view.incarnation);
+    let is_back = view.flags.ready && current.admits(host, view.incarnation);
     if view.flags.detached {
         Some(Obstacle::Detached)
     } else if view.unusable.contains(&index) {
         Some(Obstacle::Unusable)
+    } else if has_failed || !is_back {
+        Some(Obstacle::Returning)
     } else {
-        (has_failed || !is_back).then_some(Obstacle::Returning)
+        (!view.is_steady).then_some(Obstacle::Unsteady)
     }
 }

@@ -238,7 +238,7 @@ fn host_with_an_obstacle_gets_no_vlan_and_a_note() {
         (|view| view.is_alive = false, Obstacle::Silent),
         (|view| view.flags.detached = true, Obstacle::Detached),
         (|view| view.unusable = [0].into(), Obstacle::Unusable),
-        (|view| view.is_steady = false, Obstacle::Returning),
+        (|view| view.is_steady = false, Obstacle::Unsteady),
         (|view| view.incarnation.0 += 1, Obstacle::Returning),
     ];
     let mut cluster = Cluster::new("lease", &[", preferred: all", ""], 10);

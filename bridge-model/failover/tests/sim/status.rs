@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use bridge_model::types::Name;
 use failover::claims::Cause;
-use failover::coverage::{self, Coverage, Evidence, FRESH, HOLD, Monitor, Sightings};
+use failover::coverage::{
+    self, Coverage, Evidence, FRESH, HOLD, MemberReport, Monitor, Observer, VlanState,
+};
 use failover::gateway::Host;
 
 use crate::checks::Verdict;
@@ -22,31 +24,35 @@ const INTERVAL: u64 = 250 * MS;
 #[derive(Debug, Default)]
 pub(crate) struct Status {
     /// The newest report of each member, and when it arrived.
-    reports: BTreeMap<Name, (Duration, Sightings)>,
+    reports: BTreeMap<Name, (Duration, MemberReport)>,
     monitor: Monitor,
     coverage: Coverage,
 }
 
 impl DataPlane {
-    fn sightings(&self, now: Duration) -> Sightings {
+    fn member_report(&self, now: Duration) -> MemberReport {
         let plane = coverage::DataPlane {
             host: Host { topology: &self.topology, view: &self.view },
             tables: &self.published.tables,
             failed_over: &self.gateway.failed_over(),
             stalled: &[],
-            is_cut_off: self.gateway.is_cut_off(),
+            is_cut_off: self.gateway.is_cut_off() || self.gateway.is_underlay_silent(),
         };
-        let own =
-            plane.forwarded(|slot| self.workers.deadlines.get(slot).is_none_or(|end| now < *end));
+        let trunks = plane.trunks(&self.probes.prober.continuity(), |slot| {
+            self.workers.deadlines.get(slot).is_none_or(|end| now < *end)
+        });
+        let own = plane.forwarded_on(&trunks);
         let reached = coverage::trunk_hosts(&self.topology)
             .into_iter()
             .filter(|host| !self.view.peers_down.contains(*host));
         let known =
             self.gateway.peer_claims(now).into_iter().chain([(self.view.host.clone(), own)]);
-        reached
+        let sightings = reached
             .map(|host| (host.clone(), None))
             .chain(known.map(|(host, vids)| (host, Some(vids))))
-            .collect()
+            .collect();
+        let resigned = self.gateway.claims().resigned();
+        MemberReport { sightings, trunks: Some(trunks), resigned, lacks_vlans: false }
     }
 }
 
@@ -65,12 +71,13 @@ impl World {
     fn report(&mut self, host: usize) {
         let (own, name) =
             (self.hosts[host].clock.read(self.now), site::name(self.hosts[host].disk.name));
-        let sightings = self.data_plane(host).map(|plane| plane.sightings(own)).unwrap_or_default();
+        let report =
+            self.data_plane(host).map(|plane| plane.member_report(own)).unwrap_or_default();
         for to in 0..HOSTS {
             if to == host || host < VOTERS && self.connects(host, to) {
                 let now = self.hosts[to].clock.read(self.now);
                 let reports = &mut self.hosts[to].process.as_mut().unwrap().status.reports;
-                reports.insert(name.clone(), (now, sightings.clone()));
+                reports.insert(name.clone(), (now, report.clone()));
             }
         }
     }
@@ -81,12 +88,21 @@ impl World {
         let (status, now) = (&mut process.status, host.clock.read(self.now));
         let fresh = status.reports.iter().filter(|(_, (at, _))| now < *at + FRESH);
         let reports: BTreeMap<_, _> =
-            fresh.map(|(name, (_, sightings))| (name.clone(), sightings.clone())).collect();
-        let voters = || state.members.iter().filter(|member| member.role.may_vote());
-        let heard = voters().filter(|member| reports.contains_key(&member.name)).count();
-        let may_be_cut_off = state.members.iter().count() == 1 || heard * 2 < voters().count();
-        let evidence = Evidence::gather(&state.topology, &reports, may_be_cut_off);
-        status.coverage = status.monitor.evaluate(now, &state.topology, evidence);
+            fresh.map(|(name, (_, report))| (name.clone(), report.clone())).collect();
+        let name = &site::name(host.disk.name);
+        let observer = Observer { name, heartbeats: &process.overview, is_out: false };
+        let evidence = Evidence::gather(state, observer, reports);
+        status.coverage = status.monitor.evaluate(now, state, evidence);
+    }
+
+    /// Whether frames of a VLAN would cross a gateway's switch port in both directions.
+    fn port_passes(&self, host: usize, vlan: usize) -> bool {
+        self.has_trunk(host) && self.port_takes(host, vlan) && self.port_delivers(HOSTS, host, vlan)
+    }
+
+    fn loses_frames(&self, vlan: usize) -> bool {
+        let passes = |host| self.forwards(host, vlan) && self.port_passes(host, vlan);
+        self.is_down(vlan) || !self.plan.layout.gateways().any(passes)
     }
 
     /// Describes the first member whose status is wrong. A member that lacks a majority or cannot reach a gateway may
@@ -95,35 +111,59 @@ impl World {
         let running =
             (0..HOSTS).filter_map(|host| Some((host, self.hosts[host].process.as_ref()?)));
         for (host, process) in running.filter(|(host, _)| self.has_quorum(*host)) {
-            let Coverage { unforwarded, duplicated, evidence } = &process.status.coverage;
-            if !duplicated.is_empty() && self.forwarders.split_brains.is_empty() {
-                return Some(format!("false alarm: h{host} reports two forwarders"));
-            }
-            for (vlan, vid) in site::vids().into_iter().enumerate() {
-                let has_failed = unforwarded.values().any(|vids| vids.contains(vid));
-                let is_seen_working = |one| {
-                    self.forwards(one, vlan)
-                        && self.has_trunk(one)
-                        && self.has_underlay(one)
-                        && self.connects(host, one)
-                };
-                let sees_all = self.plan.layout.gateways().all(|one| self.connects(host, one));
-                if self.is_down(vlan) && !has_failed && (sees_all || evidence.unknown.is_empty()) {
-                    return Some(format!("unnoticed outage: VLAN {vlan} is OK on h{host}"));
-                } else if has_failed && self.plan.layout.gateways().any(is_seen_working) {
-                    return Some(format!("false alarm: VLAN {vlan} has failed on h{host}"));
+            for vlan in 0..2 {
+                if let Some(what) = self.wrong_verdict(host, &process.status.coverage, vlan) {
+                    let said = process.status.coverage.summary();
+                    return Some(format!("{what} in VLAN {vlan}: h{host} says \"{said}\""));
                 }
             }
         }
         None
     }
+
+    fn wrong_verdict(&self, host: usize, coverage: &Coverage, vlan: usize) -> Option<&'static str> {
+        let verdict = coverage.verdicts.iter().find(|one| one.vids.contains(site::vids()[vlan]));
+        let Some(verdict) = verdict else { return self.is_down(vlan).then_some("no verdict") };
+        let gateways = || self.plan.layout.gateways();
+        let sees_all = gateways().all(|one| self.connects(host, one));
+        let can_know = sees_all || coverage.evidence.unknown.is_empty();
+        let works = |one: &usize| self.port_passes(*one, vlan) && self.has_underlay(*one);
+        let is_seen_working = gateways()
+            .filter(works)
+            .any(|one| self.forwards(one, vlan) && self.connects(host, one));
+        // Probes need a second trunk, and the underlay for their reports.
+        let is_probed =
+            sees_all && gateways().all(|one| self.has_trunk(one) && self.has_underlay(one));
+        let is_backup = |one: &usize| {
+            self.has_trunk(*one) && !self.is_drained(*one) && (!is_probed || works(one))
+        };
+        match verdict.state {
+            VlanState::Down => is_seen_working.then_some("false alarm"),
+            VlanState::Duplicated => {
+                self.forwarders.split_brains.is_empty().then_some("false alarm")
+            }
+            _ if self.is_down(vlan) && can_know => Some("unnoticed outage"),
+            VlanState::Unknown => {
+                let is_whole = sees_all && gateways().all(|one| works(&one));
+                (is_whole && is_seen_working && !verdict.is_doubtful()).then_some("needless doubt")
+            }
+            _ if self.loses_frames(vlan) && (is_probed || verdict.is_observed()) => {
+                Some("unnoticed loss")
+            }
+            VlanState::Redundant => {
+                (gateways().filter(is_backup).count() < 2).then_some("missing backup")
+            }
+            VlanState::NoBackup => None,
+        }
+    }
 }
 
-/// Checks that a VLAN which stays down is reported, and no other.
+/// Checks that every member's verdicts match what happens to frames, once reports and probes have had their time.
 pub(crate) fn status_matches_forwarding(world: &mut World) -> Verdict {
-    if (0..2).any(|vlan| world.is_down(vlan)) {
-        let delay = u64::try_from((FRESH + HOLD).as_nanos()).unwrap() + 4 * INTERVAL;
-        world.run_until(world.now.max(world.plan.last_change() + world.plan.scaled(1000) + delay));
+    let delay = u64::try_from((FRESH + HOLD).as_nanos()).unwrap() + 4 * INTERVAL;
+    let deadline = world.now.max(world.plan.last_change() + world.plan.scaled(1000)) + delay;
+    while world.wrong_status().is_some() && world.now < deadline {
+        world.run_until(world.now + INTERVAL);
     }
     world.wrong_status().map_or(Ok(()), Err)
 }

@@ -13,6 +13,7 @@ use proto::v1::{
 
 use super::super::confirm::confirm;
 use super::super::get;
+use super::super::status::site_line;
 use crate::args::ClusterJoin;
 use crate::client::Client;
 use crate::exit::Exit;
@@ -53,6 +54,7 @@ fn text(cluster: &Cluster, colour: Colour, wide: bool) -> String {
         cluster.revision,
         votes(cluster)
     );
+    text.push_str(&site_line(cluster.vlans.as_ref(), colour));
     for note in &cluster.notes {
         _ = writeln!(text, "  {note}");
     }

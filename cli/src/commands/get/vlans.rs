@@ -55,11 +55,18 @@ struct Vlan {
 }
 
 impl Vlan {
+    fn verdict(&self) -> String {
+        let Some(link) = &self.readiness else { return String::new() };
+        let is_assumed = !link.observed && !matches!(&*link.verdict, "" | "unknown");
+        format!("{}{}", link.verdict, if is_assumed { ",assumed" } else { "" })
+    }
+
     fn set_readiness(&mut self, readiness: Option<LinkReadiness>) {
         if let Some(link) = &readiness {
             self.forwarder.clone_from(&link.forwarder);
             let is_unforwarded = matches!(&*link.reason, "TRUNK_DOWN" | "NO_FORWARDER" | "BLOCKED");
-            if self.status == "active" && link.forwarder.is_empty() && is_unforwarded {
+            let is_down = !link.ready && link.verdict == "down";
+            if self.status == "active" && (is_down || link.forwarder.is_empty() && is_unforwarded) {
                 self.status = "no-forwarder";
             }
         }
@@ -210,6 +217,8 @@ fn table(vlans: &[Vlan], format: Format) -> Table {
     ];
     let has_owners = vlans.iter().any(|vlan| !vlan.owner.is_empty());
     headings.extend(has_owners.then_some("OWNER"));
+    let has_verdicts = vlans.iter().any(|vlan| !vlan.verdict().is_empty());
+    headings.extend(has_verdicts.then_some("VERDICT"));
     let wide = format == Format::Wide;
     if wide {
         headings.extend(["NATIVE ON", "DESCRIPTION"]);
@@ -237,6 +246,7 @@ fn table(vlans: &[Vlan], format: Format) -> Table {
             vlan.forwarder.clone(),
         ];
         cells.extend(has_owners.then(|| vlan.owner.clone()));
+        cells.extend(has_verdicts.then(|| vlan.verdict()));
         if wide {
             cells.extend([listed(&vlan.native_on), vlan.description.clone()]);
         }

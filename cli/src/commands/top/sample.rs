@@ -175,7 +175,7 @@ impl Span {
         let row = |port: &Port, before| PortRow {
             name: bare(&port.name),
             role: enum_word(port.role().as_str_name(), "ROLE_"),
-            state: enum_word(port.state().as_str_name(), "STATE_"),
+            state: crate::commands::ports::state(port),
             bridge: port.bridge.clone(),
             traffic: self.traffic(before, Counted::of_port(port)),
         };

@@ -1,5 +1,6 @@
 //! Text output of a trace: the stages on each host, then the verdict.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use bridge_model::text::{Escaped, abridge};
@@ -53,6 +54,10 @@ pub(super) fn render(output: &TraceOutput, style: Style) -> String {
         label(&mut text, "WHY", &drop.why);
         label(&mut text, "SEEN", &seen(drop));
         label(&mut text, "FIX", &drop.fix);
+    }
+    let warnings: BTreeSet<&String> = output.traces().flat_map(|trace| &trace.warnings).collect();
+    for warning in warnings.into_iter().take(style.shown(LINES_SHOWN)) {
+        label(&mut text, "WARNING", warning);
     }
     for note in notes(output).take(style.shown(LINES_SHOWN)) {
         label(&mut text, "NOTE", &note);

@@ -3,20 +3,21 @@
 use std::collections::BTreeMap;
 
 use bridge_model::assignment::Assignments;
-use bridge_model::catalog::condition::Reason;
+use bridge_model::catalog::condition::{Reason, Severity};
 use bridge_model::replicated::{ClusterId, Member, MemberRole, NodeId, Replicated};
 use bridge_model::text::Escaped;
 use bridge_model::topology::Failover;
 use bridge_model::types::{Name, Revision};
 use cluster_raft::node::NodeStatus;
-use failover::coverage::Coverage;
+use failover::coverage::{Coverage, VlanState, VlanVerdict};
 use proto::replicated::member_role_number;
 use proto::v1;
 use proto::v1::cluster::Health;
+use tonic::metadata::MetadataMap;
 
-use super::super::{Backend, MemberRefusal, VlanFault, health, still_waiting, wire};
+use super::super::{Backend, MemberRefusal, health, site_verdict, wire};
 use super::{member_errors, rebalance, redundancy};
-use crate::host::{ClockSkew, FaultKind, ReceivedReport, SILENCE, StorageFault, trunks_down};
+use crate::host::{ClockSkew, FaultKind, ReceivedReport, SILENCE, StorageFault};
 
 /// A member that trails the leader by more than this many log entries counts as lagging.
 const MAX_LAG_ENTRIES: u64 = 1000;
@@ -33,12 +34,14 @@ pub(super) fn cluster(backend: &dyn Backend, applied: Revision) -> v1::Cluster {
     let votes = Votes::of(&members, &faults);
     let (mut health, notes) = view.with_storage(view.health(&members, &votes), &faults);
     // Clients rely on UNAVAILABLE to tell that writes fail.
-    if coverage.has_failed() && health != Health::Unavailable {
+    if coverage.worst().is_some_and(VlanState::has_failed) && health != Health::Unavailable {
         health = Health::Failed;
     }
-    let note =
-        |fault: &VlanFault| format!("{}: {fault} [{}]", fault.gateway, fault.reason().word());
-    let notes = VlanFault::all(coverage).iter().map(note).chain(notes).collect();
+    let faults =
+        coverage.conditions().into_iter().filter(|one| one.reason.severity() > Severity::Info);
+    let faults =
+        faults.map(|one| format!("{}: {} [{}]", one.gateway, one.message, one.reason.word()));
+    let notes = faults.chain(notes).collect();
     v1::Cluster {
         cluster_id: state.cluster.to_string(),
         member: backend.options().name.to_string(),
@@ -55,7 +58,19 @@ pub(super) fn cluster(backend: &dyn Backend, applied: Revision) -> v1::Cluster {
         tolerated_failures: u32::try_from(votes.tolerated_failures()).unwrap_or(u32::MAX),
         log_version: state.log_version.get(),
         failover: Some((&timers_in_force(&state)).into()),
+        vlans: site_verdict(coverage),
     }
+}
+
+/// Spares `sluice` 0.2.0 the health that it cannot print. Releases before 0.4.0 all send tonic's default user agent,
+/// and nothing else tells them apart.
+pub(super) fn for_client(mut cluster: v1::Cluster, request: &MetadataMap) -> v1::Cluster {
+    let is_old =
+        request.get("user-agent").is_some_and(|agent| agent.as_bytes().starts_with(b"tonic/"));
+    if is_old && cluster.health() == Health::Failed {
+        cluster.set_health(Health::Degraded);
+    }
+    cluster
 }
 
 /// Returns the fail-over timers of the current assignment. Without arbiters no leases are needed, so the site's timers
@@ -220,21 +235,6 @@ impl View<'_> {
             }
             notes.push(note);
         }
-        let reaches = |host: &Name| {
-            members.iter().any(|member| member.reachable && member.name == host.as_str())
-        };
-        // A member that is cut off from the majority cannot tell which VLANs wait for a forwarder.
-        let trunk_down = trunks_down(self.state, self.reports);
-        let waiting = if is_stuck { Vec::new() } else { self.state.waiting(reaches, &trunk_down) };
-        let waiting = still_waiting(waiting, self.coverage);
-        notes.extend(waiting.iter().map(|waiting| {
-            let doubt = ", unless it is running and only cut off from the cluster";
-            format!(
-                "{}: {waiting}{}",
-                waiting.gateway,
-                if waiting.hosts.is_empty() { "" } else { doubt }
-            )
-        }));
         let refusals = self.refusals();
         notes.extend(refusals.iter().map(ToString::to_string));
         let behind = |member: &&v1::ClusterMember| {
@@ -249,12 +249,13 @@ impl View<'_> {
         let cut_off = self.lost_tunnels(members);
         notes.extend(cut_off.iter().map(|name| format!("every tunnel of {name} is down")));
         let is_anyone_missing = members.iter().any(|member| !member.reachable);
+        let has_failed = self.coverage.worst().is_some_and(VlanState::has_failed);
         let covered = [
             (Reason::RevisionRefused, true),
-            (Reason::VlansDown, !self.coverage.unforwarded.is_empty()),
-            (Reason::VlansDuplicated, !self.coverage.duplicated.is_empty()),
+            (Reason::VlansDown, has_failed),
+            (Reason::VlansDuplicated, has_failed),
             (Reason::LogDiverged, true),
-            (Reason::VlansWaiting, !waiting.is_empty()),
+            (Reason::VlansWaiting, has_failed),
             (Reason::MemberSilent, is_anyone_missing),
             (Reason::NoLeader, is_stuck),
             (Reason::LeaseLost, is_stuck),
@@ -263,7 +264,7 @@ impl View<'_> {
             covered.into_iter().filter_map(|(reason, is)| is.then_some(reason)).collect();
         notes.extend(member_errors::notes(members, &covered));
         notes.extend(self.remarks(members));
-        let degraded = !waiting.is_empty()
+        let degraded = self.coverage.verdicts.iter().any(VlanVerdict::is_doubtful)
             || has_time_notes
             || !refusals.is_empty()
             || is_anyone_missing

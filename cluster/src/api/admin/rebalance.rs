@@ -6,6 +6,7 @@ use bridge_model::catalog::condition::Reason;
 use bridge_model::replicated::{Action, Author, NodeId, Replicated};
 use bridge_model::types::Name;
 use failover::Timing;
+use failover::coverage::{Coverage, Leg};
 use failover::rebalance::{self, Move, Obstacle, Obstacles, Plan, Rebalancer, Share, Step};
 use prost::Message as _;
 use proto::failure::Failure;
@@ -16,14 +17,14 @@ use proto::{field, resource};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Request, Response, Status};
 
-use super::super::{Backend, digest};
+use super::super::{Backend, digest, verdicts};
 use super::ClusterService;
 use crate::host::{Report, SILENCE};
 
 const REBALANCE: &str = "/sluice.v1.GatewayRebalance/Rebalance";
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The conditions under which a gateway stays eligible, although some VLAN may not work there.
+/// The findings by which a gateway before release 0.4.0 tells that some VLAN may not work there.
 const UNHEALTHY: [Reason; 3] =
     [Reason::VlanMissing, Reason::TrunkProbesLost, Reason::ControllerProblem];
 
@@ -46,7 +47,7 @@ pub(super) fn hints(
     state: &Replicated,
     returning: Option<NodeId>,
 ) -> Vec<String> {
-    let mut obstacles = obstacles(backend, state);
+    let mut obstacles = obstacles(backend, state, &backend.coverage());
     obstacles.retain(|(_, host), _| Some(*host) != returning);
     Plan::new(state, &obstacles, None).hints
 }
@@ -59,7 +60,11 @@ async fn run(
     let only = field::optional_name("gateway_bridge", &request.gateway_bridge)?;
     let state = backend.read().await?;
     check(backend, &state, only.as_ref())?;
-    let plan = Plan::new(&state, &obstacles(backend, &state), only.as_ref());
+    let plan_for = |state: &Replicated| {
+        let obstacles = obstacles(backend, state, &verdicts::current(backend, state));
+        Plan::new(state, &obstacles, only.as_ref())
+    };
+    let plan = plan_for(&state);
     let mut response = to_wire(&state, &plan);
     if !request.etag.is_empty() && request.etag != response.etag {
         let why = "the plan has changed since it was shown, and no VLAN was moved: ask for the plan again";
@@ -71,8 +76,7 @@ async fn run(
     let refusal = timeout(WAIT_LONGEST, carry_out(backend, author, &plan.moves)).await;
     response.unmoved_vlans = count(unmoved(backend, &plan.moves));
     if response.unmoved_vlans > 0 {
-        let state = backend.state();
-        response.notes = Plan::new(&state, &obstacles(backend, &state), only.as_ref()).notes;
+        response.notes = plan_for(&backend.state()).notes;
         response.notes.extend(refusal.ok().flatten().map(|failure| failure.message));
         response
             .notes
@@ -104,8 +108,8 @@ fn check(backend: &dyn Backend, state: &Replicated, only: Option<&Name>) -> Resu
     Err(Failure::new(ErrorReason::NoOtherWay, why))
 }
 
-/// Returns the obstacles that the heartbeats show, and those that only the hosts' reports do.
-fn obstacles(backend: &dyn Backend, state: &Replicated) -> Obstacles {
+/// Returns the obstacles that the heartbeats show, and those that only reports and verdicts do.
+fn obstacles(backend: &dyn Backend, state: &Replicated, coverage: &Coverage) -> Obstacles {
     let mut obstacles = rebalance::obstacles(state, &backend.heartbeats());
     let heard = backend.reports().into_iter().filter(|(_, heard)| heard.age < SILENCE);
     let own = (backend.options().name.clone(), backend.own_report());
@@ -117,6 +121,7 @@ fn obstacles(backend: &dyn Backend, state: &Replicated) -> Obstacles {
             }
         }
     }
+    rebalance::add_verdicts(&mut obstacles, state, coverage);
     obstacles
 }
 
@@ -125,8 +130,15 @@ fn unhealthy(report: &Report) -> Option<&'static str> {
     let is_reported = |word: &&str| report.findings.iter().flatten().any(|one| one.reason == *word);
     let lacks_vlans = report.lacks_vlans().then_some(Reason::RevisionRefused);
     let is_cut_off = report.has_lost_tunnels.then_some(Reason::TunnelDown);
-    let known = lacks_vlans.or(is_cut_off).map(Reason::word);
-    known.or_else(|| UNHEALTHY.into_iter().map(Reason::word).find(is_reported))
+    let has_problem = report.has_controller_problem.then_some(Reason::ControllerProblem);
+    let known = lacks_vlans.or(is_cut_off).or(has_problem).map(Reason::word);
+    known.or_else(|| {
+        UNHEALTHY
+            .into_iter()
+            .map(Reason::word)
+            .find(is_reported)
+            .filter(|_| report.trunks.is_none())
+    })
 }
 
 /// Proposes the steps, and waits until the hosts report the result. Returns the error of the last proposal, if any.
@@ -152,13 +164,15 @@ async fn carry_out(backend: &dyn Backend, author: Author, moves: &[Move]) -> Opt
     refusal
 }
 
-/// Counts the VLANs of the `moves` that their new host does not report as forwarded.
+/// Counts the VLANs of the `moves` that do not pass on their new host.
 fn unmoved(backend: &dyn Backend, moves: &[Move]) -> usize {
-    let (state, coverage) = (backend.state(), backend.coverage());
-    moves
-        .iter()
-        .map(|one| coverage.not_forwarded_by(&state.topology, &one.to, (&one.gateway, &one.vids)))
-        .sum()
+    let coverage = backend.coverage();
+    let of_move = |one: &Move| -> usize {
+        let verdicts = coverage.of_gateway(&one.gateway).iter();
+        let elsewhere = verdicts.filter(|verdict| !verdict.legs_on(&one.to).any(Leg::passes));
+        elsewhere.map(|verdict| verdict.vids.intersection(&one.vids).len()).sum()
+    };
+    moves.iter().map(of_move).sum()
 }
 
 fn to_wire(state: &Replicated, plan: &Plan) -> v1::RebalanceResponse {

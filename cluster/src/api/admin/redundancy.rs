@@ -10,15 +10,17 @@ use bridge_model::replicated::{
 use bridge_model::topology::VlanSet;
 use bridge_model::types::Name;
 use failover::Timing;
+use failover::coverage::{Leg, LegState, VlanState, VlanVerdict};
 use failover::member::Failed;
 use proto::failure::Failure;
+use proto::limits::AWAITED_KEY;
 use proto::replicated::timestamp;
 use proto::v1::drill_failover_request::Target;
 use proto::v1::{self, ErrorReason};
 use proto::{field, resource};
 use tokio::time::Instant;
 
-use super::super::Backend;
+use super::super::{Backend, verdicts};
 use super::rebalance;
 use crate::host::{Report, SILENCE};
 
@@ -49,6 +51,10 @@ pub(super) async fn drain(
     let unforwarded = unforwarded_without(backend, &state, &member);
     let warning = preflight::drain::warning(&state.topology, &member.name)
         .filter(|_| forwarded(backend, &member.name) > 0);
+    let before = verdicts::current(backend, &state);
+    let moved = before.vlans(|one| {
+        one.legs_on(&member.name).any(Leg::passes) && one.survives_without(&member.name)
+    });
     let action = Action::Drain { member: member.id, forced: request.force };
     let index = backend.propose(action, author, None).await?.index;
     // Wait until the drain appears in the host's copy of the state, which trails the Raft node's copy and is used for
@@ -81,6 +87,9 @@ pub(super) async fn drain(
         tokio::time::sleep_until(deadline.min(Instant::now() + timing(&state).slack)).await;
     }
     let mut notes = Vec::from_iter(warning);
+    if is_quiet {
+        notes.extend(await_successors(backend, &moved, deadline).await);
+    }
     if member.role == MemberRole::Host {
         notes.push(format!("{name} is not a gateway, so there is nothing to drain; its access ports keep forwarding"));
     } else if !unforwarded.is_empty() {
@@ -96,19 +105,44 @@ pub(super) async fn drain(
         ));
     }
     if !is_silent && has_arbiters(&state) && !has_quorum_without(backend, &state, member.id) {
-        let gateways = || state.members.iter().filter(|one| one.role == MemberRole::Gateway);
-        let remedy = if gateways().all(|one| supports_claims(backend, one)) {
-            format!("stop sluiced on {name} before you switch it off or unplug it")
-        } else {
-            format!(
-                "leave {name} running until the member that `sluice cluster status` shows as missing is back"
-            )
-        };
-        notes
-            .push(format!("{remedy}: without it too few arbiters answer, and every lease expires"));
+        notes.push(last_arbiter_note(backend, &state, name));
     }
     let forwarded_vlans = if is_quiet { 0 } else { forwarded(backend, name).max(1) };
     Ok(v1::DrainHostResponse { name: name.to_string(), drain: drain(), forwarded_vlans, notes })
+}
+
+/// Waits until the `moved` VLANs pass again. Returns a note if some do not by the `deadline`.
+async fn await_successors(
+    backend: &dyn Backend,
+    moved: &Vlans,
+    deadline: Instant,
+) -> Option<String> {
+    let is_stopped = |one: &VlanVerdict| {
+        let vids = moved.get(&one.gateway);
+        (one.state == VlanState::Down || one.legs.iter().any(|it| it.is_drained && it.passes()))
+            && vids.is_some_and(|it| !it.intersection(&one.vids).is_empty())
+    };
+    loop {
+        let coverage = verdicts::current(backend, &backend.state());
+        let first = coverage.verdicts.iter().find(|one| is_stopped(one))?;
+        if Instant::now() >= deadline {
+            let vlans = format_vlans(&coverage.vlans(is_stopped));
+            return Some(format!("no other gateway passes {vlans} yet: {}", first.cause()));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn last_arbiter_note(backend: &dyn Backend, state: &Replicated, name: &Name) -> String {
+    let gateways = || state.members.iter().filter(|one| one.role == MemberRole::Gateway);
+    let remedy = if gateways().all(|one| supports_claims(backend, one)) {
+        format!("stop sluiced on {name} before you switch it off or unplug it")
+    } else {
+        format!(
+            "leave {name} running until the member that `sluice cluster status` shows as missing is back"
+        )
+    };
+    format!("{remedy}: without it too few arbiters answer, and every lease expires")
 }
 
 /// See `GatewayCluster.UndrainHost`.
@@ -141,7 +175,7 @@ pub(super) async fn drill(
         None => (String::new(), None),
     };
     let member = member(backend, &state, &host)?;
-    let carried = state.unreachable_without(&member.name, |host| *host == member.name);
+    let carried = verdicts::current(backend, &state).vlans(|one| carries(one, &member));
     if !has_arbiters(&state) && !carried.is_empty() {
         let remedy = "a drill needs three arbiters: join the missing gateway or a witness (`sluice cluster token`)";
         return Err(refusal(&member, "no host would forward", &carried, remedy));
@@ -284,12 +318,17 @@ fn switchover_obstacle(
     }
 }
 
+/// Whether `host` is a gateway in service with a trunk for these VLANs.
+fn carries(verdict: &VlanVerdict, host: &Member) -> bool {
+    host.role == MemberRole::Gateway && verdict.legs_on(&host.name).any(|leg| !leg.is_drained)
+}
+
 /// Returns the VLANs that no other reachable host could forward.
 fn unforwarded_without(backend: &dyn Backend, state: &Replicated, host: &Member) -> Vlans {
     let can_move = switchover_obstacle(backend, state, host).is_none();
-    state.unreachable_without(&host.name, |other| {
-        *other == host.name || can_move && is_reachable(backend, other)
-    })
+    let is_other = |leg: &Leg| can_move && leg.is_candidate && leg.host != host.name;
+    verdicts::current(backend, state)
+        .vlans(|one| carries(one, host) && !one.has_trunk_among(is_other))
 }
 
 /// Fails if a VLAN would have no forwarder without `host`, because of the configuration or of the other hosts' state.
@@ -308,45 +347,44 @@ async fn check_redundancy(
         );
         return Err(refusal(host, "no host would forward", &unforwarded, &format!("{remedy}{or}")));
     }
-    check_successors(backend, state, host, or)?;
-    let backed = async {
-        while !without_backup(backend, host.id).is_empty() {
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-    };
     let timeout = (timing(state).steady + Timing::BACKUP_READY).min(Timing::DRAIN_ANSWER);
-    if tokio::time::timeout(timeout, backed).await.is_err() {
-        let vlans = without_backup(backend, host.id);
-        return Err(refusal(
-            host,
-            "no other host is ready to forward",
-            &vlans,
-            &format!("{NOT_READY}{or}"),
-        ));
+    let deadline = Instant::now() + timeout;
+    loop {
+        let checked = check_successors(backend, state, host, or);
+        if checked.is_ok() || Instant::now() >= deadline {
+            return checked;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
-    Ok(())
 }
 
-/// Fails if a VLAN would be left to hosts that cannot run the site.
+/// Fails unless each VLAN that relies on `host` would pass on another gateway, which is also its assigned backup.
 fn check_successors(
     backend: &dyn Backend,
     state: &Replicated,
     host: &Member,
     or: &str,
 ) -> Result<(), Failure> {
-    let is_able = |other: &Name| {
-        is_reachable(backend, other)
-            && !report(backend, other).is_some_and(|latest| latest.lacks_vlans())
+    let refuse = |vlans: &Vlans, why: &str| {
+        refusal(host, "no other host is ready to forward", vlans, &format!("{why}{or}"))
     };
-    let unforwarded =
-        state.unreachable_without(&host.name, |other| *other == host.name || is_able(other));
-    if unforwarded == unforwarded_without(backend, state, host) {
-        return Ok(());
-    }
-    let remedy = format!(
-        "the other gateways cannot run the site; repair what `sluice cluster status` names{or}"
-    );
-    Err(refusal(host, "no host would forward", &unforwarded, &remedy))
+    let is_exposed = |one: &VlanVerdict| {
+        carries(one, host)
+            && one.legs_on(&host.name).any(|leg| leg.passes() || leg.is_available())
+            && !one.survives_without(&host.name)
+    };
+    let coverage = verdicts::current(backend, state);
+    let Some(first) = coverage.verdicts.iter().find(|one| is_exposed(one)) else {
+        let vlans = without_backup(backend, host.id);
+        return if vlans.is_empty() { Ok(()) } else { Err(refuse(&vlans, NOT_READY)) };
+    };
+    let is_lacking = |leg: &Leg| leg.host != host.name && !leg.is_available();
+    let why = first.describe_legs(&format!("VLAN {}", first.vids), is_lacking).unwrap_or_default();
+    let failure =
+        refuse(&coverage.vlans(is_exposed), &format!("{why}; see `sluice status --all-hosts`"));
+    let may_open =
+        first.legs.iter().any(|leg| is_lacking(leg) && leg.state == LegState::TreeBlocked);
+    Err(if may_open { failure.with(AWAITED_KEY, &"spanning tree") } else { failure })
 }
 
 fn refusal(host: &Member, what: &str, vlans: &Vlans, remedy: &str) -> Failure {
@@ -370,11 +408,11 @@ fn designated(state: &Replicated, member: NodeId, of: Option<&Name>) -> Vlans {
     vlans
 }
 
-/// Returns the member's VLANs that no backup could take over at the moment.
+/// Returns the member's VLANs for which the assignment names no working backup.
 fn without_backup(backend: &dyn Backend, member: NodeId) -> Vlans {
     let state = backend.state();
     if !has_arbiters(&state) {
-        return without_adopter(backend, &state, member);
+        return Vlans::new();
     }
     let generation = state.assignments.as_deref().map(Assignments::generation).unwrap_or_default();
     let heard = backend.reports().into_values().filter(|heard| heard.age < SILENCE);
@@ -383,20 +421,6 @@ fn without_backup(backend: &dyn Backend, member: NodeId) -> Vlans {
     let failed =
         Failed::default().merge_reports(generation, reports.iter().map(|report| &report.failed));
     linked(&state, |position, line| failed.leaves_unbacked(member, position, line))
-}
-
-/// Returns the member's VLANs that no other gateway can take over, because each is unreachable or has resigned. Used in
-/// a cluster without arbiters.
-fn without_adopter(backend: &dyn Backend, state: &Replicated, member: NodeId) -> Vlans {
-    let Some(Member { name, .. }) = state.members.get(member) else { return Vlans::new() };
-    let of_gateway = |gateway: &Name| {
-        let is_ready = |host: &Name| {
-            is_reachable(backend, host)
-                && report(backend, host).is_some_and(|latest| !latest.resigned.contains(gateway))
-        };
-        state.unreachable_without(name, |host| host == name || is_ready(host)).remove_entry(gateway)
-    };
-    state.topology.gateway_bridges.keys().filter_map(of_gateway).collect()
 }
 
 /// Returns the linked VLANs that satisfy `test`, which gets the index of the VLAN's segment in the assignment and the

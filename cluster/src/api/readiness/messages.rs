@@ -37,6 +37,7 @@ pub(super) fn to_wire(key: &LinkKey, state: Readiness) -> v1::LinkReadiness {
         vni: vni.map(Vni::get),
         reason: fault.as_ref().map_or("", |fault| fault.reason.word()).to_owned(),
         message: fault.map(|fault| fault.message).unwrap_or_default(),
+        ..v1::LinkReadiness::default()
     }
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bridge_model::assignment::{Arbiters, Assignment, Assignments, DfPair, DfTable, Generation};
 use bridge_model::replicated::{MemberRole, Members, NodeId};
 use bridge_model::types::VlanId;
+use failover::coverage::LegState;
 use failover::member::Failed;
 use proto::v1::cluster::Health;
 use proto::v1::{self, ErrorReason};
@@ -206,6 +207,22 @@ fn df_assignments(generation: u64, designated: u64, backup: Option<u64>) -> Arc<
 }
 
 #[tokio::test]
+async fn client_that_may_be_of_release_0_2_gets_a_health_that_it_knows() {
+    let served = serve().await;
+    served.apply(document(SHARED)).await.unwrap();
+    served.apply(document(&SHARED.replace("p0}", "p0, allowed: [11]}"))).await.unwrap();
+    let coverage = crate::api::verdicts::current(&*served.member, &served.member.state());
+    *served.member.coverage.lock() = Arc::new(coverage);
+
+    let old = served.cluster.clone().get_cluster(v1::GetClusterRequest {}).await.unwrap();
+    let (_, _, other) = served.http("GET /v1/cluster", "").await;
+
+    assert_eq!(old.get_ref().health(), Health::Degraded);
+    assert!(old.get_ref().notes[0].ends_with("[VLANS_DOWN]"), "{old:?}");
+    assert_eq!([&other["health"], &other["vlans"]["state"]], ["HEALTH_FAILED", "down"]);
+}
+
+#[tokio::test]
 async fn drain_requires_another_host_that_can_forward() {
     let served = serve().await;
     served.apply(document(SHARED)).await.unwrap();
@@ -241,7 +258,12 @@ async fn drain_requires_another_host_that_can_forward() {
     };
     hear_refusal(false);
     let refused = failure(cluster.drain_host(request()).await.unwrap_err());
-    assert!(refused.message.contains("the other gateways cannot run the site"), "{refused}");
+    assert!(refused.message.contains("gw-b does not run the whole site"), "{refused}");
+
+    served.member.hear_trunk("t2", LegState::TreeBlocked);
+    let refused = failure(cluster.drain_host(request()).await.unwrap_err());
+    assert!(refused.message.contains("has not opened the switch port of t2"), "{refused}");
+    assert_eq!(refused.metadata["awaited"], "spanning tree");
 
     hear_refusal(true);
     let (drained, ()) = tokio::join!(cluster.drain_host(request()), async {

@@ -9,6 +9,7 @@ use bridge_model::assignment::{
 };
 use bridge_model::replicated::{MemberRole, Members, NodeId};
 use bridge_model::types::VlanId;
+use failover::coverage::LegState;
 use failover::heartbeat::Flags;
 use failover::lease::PeerView;
 use proto::v1::gateway_rebalance_client::GatewayRebalanceClient;
@@ -101,7 +102,18 @@ async fn uneven_spread_is_hinted_at_and_a_dry_run_returns_the_plan() {
 }
 
 #[tokio::test]
-async fn gateway_whose_switch_port_lacks_a_vlan_gets_none() {
+async fn gateway_on_which_a_vlan_may_not_pass_gets_none() {
+    let served = uneven().await;
+    for (state, moved) in [(LegState::Missing, 0), (LegState::Doubtful, 0), (LegState::Passing, 2)]
+    {
+        served.member.hear_trunk("b", state);
+
+        assert_eq!(dry_run(&served).await["unmovedVlans"], moved, "{state:?}");
+    }
+}
+
+#[tokio::test]
+async fn gateway_of_release_0_3_whose_switch_port_lacks_a_vlan_gets_none() {
     let served = uneven().await;
     let finding = v1::Condition { reason: "VLAN_MISSING".to_owned(), ..Default::default() };
     let report = Report { findings: Some(vec![finding]), ..Report::default() };

@@ -38,14 +38,14 @@ function render(context, { bridges, answers }) {
   const hosts = new Map(answers.map((answer) => [answer.host, answer]));
   const latest = takeovers(context.cluster, []).slice(0, 4);
   return [
-    html("div", {}, findings(context.cluster, answers)),
+    html("div", {}, siteVerdict(context.cluster.vlans), findings(context.cluster, answers)),
     bridges.length === 0 && card("Topology", "", note("The site has no gateway bridge yet.")),
     bridges.map((bridge) => card(
       `Gateway bridge ${bridge.name}`,
       [`mode ${word(bridge.mode).replace(" ", "-")} · `, link("vlans", {}, plural(bridge.vids.length, "VLAN")), description(bridge.description)],
       bridge.legs.length > 0 ? diagram(context, bridge, hosts) : note("No trunk of it is bound to a host."),
       bridge.vids.length > 0 && lanes(context, bridge),
-      cautions(answers, bridge.name))),
+      caution(context.cluster.vlans, bridge.name))),
     html("div", { class: "columns" },
       members(context.cluster),
       card("Latest fail-overs", link("failovers", {}, "Timeline"), takeoverTable(context, latest))),
@@ -64,7 +64,8 @@ function causes(cluster, answers) {
   const worst = (one) => ["bad", "warn"].find((kind) => [one, ...one.consequences].some(({ severity }) => tone(severity) === kind));
   // What several hosts say alike is one finding.
   const alike = new Map();
-  for (const one of own.filter(worst)) {
+  const followsAnother = ({ causeHost }) => causeHost && own.some((other) => other.host === causeHost && !other.causeHost && worst(other));
+  for (const one of own.filter((one) => worst(one) && !followsAnother(one))) {
     const said = [worst(one), one.reason, one.object, one.message].join(" ");
     if (!alike.has(said)) alike.set(said, { ...one, tone: worst(one), hosts: [] });
     alike.get(said).hosts.push(one.host);
@@ -74,11 +75,13 @@ function causes(cluster, answers) {
 
 const hostList = (hosts) => hosts.slice(0, 3).join(", ") + (hosts.length > 3 ? ` and ${count(hosts.length - 3)} more` : "");
 
-/** What a single failure would do to a gateway bridge. These conditions are no warnings, and so no findings. */
-function cautions(answers, name) {
-  const conditions = merged(answers, ({ status }) => status.conditions)
-    .filter(({ reason, object }) => ["SINGLE_FAILURE", "NO_FAILOVER"].includes(reason) && object === `gatewayBridges/${name}`);
-  return [...new Set(conditions.map(({ message }) => message))].map((message) => html("p", { class: "caution" }, "Not redundant: ", prose(message)));
+const siteVerdict = (vlans) => vlans && html("p", { class: "verdict" }, badge(tone(vlans.state), vlans.state), " ", prose(vlans.summary));
+
+/** What a single failure would do to a gateway bridge. That is no warning, and so no finding. */
+function caution(vlans, name) {
+  const exposed = (vlans?.verdicts ?? []).filter(({ gatewayBridge, state }) => gatewayBridge === name && state === "no-backup");
+  const causes = [...new Set(exposed.map(({ cause }) => cause))];
+  return causes.length > 0 && html("p", { class: "caution" }, "Not redundant: ", prose(causes.join("; ")));
 }
 
 function finding(one) {
@@ -94,7 +97,7 @@ function finding(one) {
 function findings(cluster, answers) {
   const all = causes(cluster, answers);
   // The cluster's notes repeat the members' errors, which are among the findings.
-  const notes = cluster.notes.filter((text) => !/^error on |--all-hosts` says what to do$/.test(text)).map((error) => ({ host: "cluster", error }));
+  const notes = cluster.notes.filter((text) => !/^error on |\[VLANS_\w+\]$|--all-hosts` says what to do$/.test(text)).map((error) => ({ host: "cluster", error }));
   // They also name the members that cannot be reached.
   const isReachable = ({ host }) => cluster.members.some(({ name, reachable }) => name === host && reachable);
   const lines = missing([...notes, ...answers.filter(isReachable)]);

@@ -4,7 +4,7 @@ import { askEach, list, merged } from "./api.js";
 import { svg } from "./dom.js";
 import { compare, count, scaled, shortName, word } from "./format.js";
 import { objects } from "./site.js";
-import { badge, card, description, link, matches, missing, pagedTable, quiet, tone } from "./widgets.js";
+import { badge, card, description, link, matches, missing, pagedTable, portState, quiet, tone } from "./widgets.js";
 
 const SAMPLES = 45;
 /** Over a longer time than this, a difference is not the present rate. */
@@ -55,7 +55,7 @@ function render(context, { answers, ports }) {
   const rate = (value) => (value > 0 ? scaled(value) : quiet("0"));
   const bits = (key) => ({ samples }) => (samples.length > 0 ? rate(samples.at(-1)[key]) : quiet("…"));
   const kind = (port) => ("port" in port ? "tunnel" : word(port.role));
-  const rows = ports.filter((port) => matches(context.query.search, [port.host, port.label, kind(port), word(port.state), port.bridge, port.interface, port.about]))
+  const rows = ports.filter((port) => matches(context.query.search, [port.host, port.label, kind(port), word(portState(port)), port.bridge, port.interface, port.about]))
     .sort(Object.hasOwn(ORDERS, context.query.order) ? ORDERS[context.query.order] : ORDERS[""]);
   const columns = [
     { title: "Host", cell: ({ host }) => host },
@@ -63,7 +63,7 @@ function render(context, { answers, ports }) {
     { title: "Kind", cell: kind },
     { title: "Via", cell: (port) => port.interface ?? port.remote },
     { title: "Bridge", cell: ({ bridge }) => bridge },
-    { title: "State", cell: ({ state }) => badge(tone(state), word(state)) },
+    { title: "State", cell: (port) => badge(tone(portState(port)), word(portState(port))) },
     { title: "In pps", kind: "number", cell: ({ rates }) => rate(rates.received) },
     { title: "In bit/s", kind: "number", cell: bits("rx") },
     { title: "Out pps", kind: "number", cell: ({ rates }) => rate(rates.sent) },

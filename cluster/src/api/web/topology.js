@@ -3,7 +3,7 @@
 import { svg } from "./dom.js";
 import { collapse, compare, count, plural, rangeList, scaled, shortName, word } from "./format.js";
 import { colour } from "./site.js";
-import { address, picture, text, tone } from "./widgets.js";
+import { address, picture, portState, text, tone } from "./widgets.js";
 
 const ROW = 92;
 const TOP = 26;
@@ -45,8 +45,8 @@ export function diagram(context, bridge, hosts) {
 function trunk(context, { trunk, host, interface: device, port, vids, y }, neighbors) {
   const neighbor = neighbors.find(({ port }) => port === `trunks/${trunk}`);
   const isForwarding = port?.state === "STATE_FORWARDING";
-  const state = isForwarding ? `forwards ${plural(vids.size, "VLAN")}` : word(port?.state ?? "STATE_UNKNOWN");
-  const kind = isForwarding ? colour(context, host) : tone(port?.state);
+  const state = isForwarding ? `forwards ${plural(vids.size, "VLAN")}` : word(portState(port));
+  const kind = isForwarding ? colour(context, host) : tone(portState(port));
   const centre = (end(SWITCH) + GATEWAY.x) / 2;
   return svg("g", { "data-trunk": `${host}/${trunk}` },
     neighbor

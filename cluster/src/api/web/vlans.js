@@ -5,7 +5,7 @@ import { count, plural, scaled } from "./format.js";
 import { colour, forwarding, objects } from "./site.js";
 import { lanes } from "./topology.js";
 import { vlanRates } from "./traffic.js";
-import { badge, card, description, link, matches, missing, pagedTable, quiet } from "./widgets.js";
+import { badge, card, description, link, matches, missing, pagedTable, quiet, tone } from "./widgets.js";
 
 async function load({ cluster }) {
   const [gatewayBridges, bridges] = await Promise.all([forwarding(cluster, { withVlans: true }), objects(cluster, "bridges")]);
@@ -18,6 +18,11 @@ function selector(search = "") {
   if (!/^\d+(-\d*)?([\s,]+\d+(-\d*)?)*,?$/.test(list)) return (row) => matches(search, row.texts);
   const ranges = list.split(/[\s,]+/).filter(Boolean).map((range) => range.split("-"));
   return ({ vid }) => ranges.some(([first, last = first]) => vid >= Number(first) && vid <= Number(last || Infinity));
+}
+
+function verdict({ vlans }, { gatewayBridge, vid }) {
+  const found = vlans?.verdicts.find((one) => one.gatewayBridge === gatewayBridge && one.vids.some(({ first, last }) => vid >= first && vid <= last));
+  return found && html("span", { title: found.cause }, badge(tone(found.state), found.state), !found.observed && found.state !== "unknown" && quiet(" assumed"));
 }
 
 function render(context, { gatewayBridges, bridges, rates }) {
@@ -44,6 +49,7 @@ function render(context, { gatewayBridges, bridges, rates }) {
     { title: "In bit/s", kind: "number", cell: rate("rxOctets") },
     { title: "Out pps", kind: "number", cell: rate("txPackets") },
     { title: "Out bit/s", kind: "number", cell: rate("txOctets") },
+    { title: "Verdict", cell: (row) => verdict(context.cluster, row) },
     { title: "Description", kind: "text", cell: ({ about }) => description(about) },
   ];
   return [

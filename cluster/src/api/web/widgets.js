@@ -10,11 +10,15 @@ const TONES = {
   HEALTH_OK: "good", HEALTH_DEGRADED: "warn", HEALTH_FAILED: "bad", HEALTH_UNAVAILABLE: "bad",
   SEVERITY_WARNING: "warn", SEVERITY_ERROR: "bad",
   STATE_FORWARDING: "good", STATE_UP: "good", STATE_WAITING: "warn", STATE_UNRESOLVED: "warn",
-  STATE_LINK_DOWN: "bad", STATE_SHUT: "bad", STATE_DOWN: "bad", STATE_NO_ROUTE: "bad",
+  STATE_LINK_DOWN: "bad", STATE_SHUT: "bad", STATE_DOWN: "bad", STATE_NO_ROUTE: "bad", STATE_WITHDRAWN: "bad",
+  redundant: "good", "no-backup": "warn", unknown: "warn", duplicated: "bad", down: "bad",
 };
 
 /** The tone of a health, severity or state of the API. */
 export const tone = (value) => TONES[value] ?? "quiet";
+
+/** The state to show for a port. The API gives a withdrawn trunk as standing by. */
+export const portState = (port) => (port?.withdrawn ? "STATE_WITHDRAWN" : port?.state ?? "STATE_UNKNOWN");
 
 export const badge = (tone, text) => html("span", { class: `badge ${tone}` }, text);
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use bridge_model::assignment::Generation;
 use bridge_model::replicated::{LogVersion, Member, NodeId};
+use failover::coverage::{Sightings, TrunkReports};
 use failover::member::Failed;
 use proto::cluster::Roster;
 
@@ -13,15 +14,27 @@ use crate::host::{FaultKind, ReceivedReport, Report};
 impl Shared {
     pub(crate) fn set_report(&self, report: Report) {
         let before = std::mem::replace(&mut *self.report.lock(), report.clone());
-        // Report a change of the forwarded VLAN count or of the takeovers at once, because a drain or drill may be
-        // waiting for it.
-        if (before.forwarded, before.takeovers) != (report.forwarded, report.takeovers) {
+        // Report a change of the forwarded VLAN count, the takeovers or the resignations at once, because a drain or
+        // drill may be waiting for it.
+        if (before.forwarded, before.takeovers, before.resigned)
+            != (report.forwarded, report.takeovers, report.resigned)
+        {
             self.announce();
         }
         if before.programmed != report.programmed
             && self.gossip.lock().start_fast_reports(self.now())
         {
             self.calls_due.send_replace(());
+        }
+    }
+
+    pub(crate) fn set_sightings(&self, sightings: Sightings, trunks: TrunkReports) {
+        let mut kept = self.sightings.lock();
+        let has_changed = kept.1 != trunks;
+        *kept = (sightings, trunks);
+        drop(kept);
+        if has_changed {
+            self.announce();
         }
     }
 
@@ -39,7 +52,8 @@ impl Shared {
         }
         report.failed = self.failed.lock().clone();
         report.notice_secret = self.notice_secret.get().copied();
-        report.sightings = self.sightings.lock().clone();
+        let (sightings, trunks) = self.sightings.lock().clone();
+        (report.sightings, report.trunks) = (sightings, Some(trunks));
         report.log_version = LogVersion::NEWEST;
         report.storage = self.storage_fault();
         if report.storage.as_ref().is_some_and(|fault| fault.kind == FaultKind::Diverged) {

@@ -22,6 +22,7 @@ pub(super) struct Sample(BTreeMap<Reason, BTreeMap<Labels, u64>>);
 struct Labels {
     object: String,
     cause: &'static str,
+    severity: Severity,
 }
 
 impl Sample {
@@ -33,7 +34,8 @@ impl Sample {
         for ((reason, object), one) in sorted {
             let objects = by_code.entry(*reason).or_default();
             let cause = one.cause.map_or("", Reason::word);
-            let mut labels = Labels { object: without_mac(object).to_owned(), cause };
+            let mut labels =
+                Labels { object: without_mac(object).to_owned(), cause, severity: one.severity };
             if objects.len() >= OBJECTS_PER_CODE && !objects.contains_key(&labels) {
                 OTHERS.clone_into(&mut labels.object);
             }
@@ -43,8 +45,8 @@ impl Sample {
     }
 
     fn count(&self, severity: Severity) -> u64 {
-        let codes = self.0.iter().filter(|(reason, _)| reason.severity() == severity);
-        codes.flat_map(|(_, objects)| objects.values()).sum()
+        let all = self.0.values().flatten();
+        all.filter(|(labels, _)| labels.severity == severity).map(|(_, count)| count).sum()
     }
 }
 
@@ -72,8 +74,8 @@ pub(super) const FAMILIES: &[Family] = &[
         "1 for each condition that `sluice status` shows. `cause` is the code of the condition that explains it, if any. Static MACs are counted by bridge, and objects past the first 100 of a code as `others`.",
         |sample, out| {
             for (reason, objects) in &sample.0 {
-                let (code, severity) = (reason.word(), reason.severity().name());
                 for (labels, count) in objects {
+                    let (code, severity) = (reason.word(), labels.severity.name());
                     out.put(&[code, severity, labels.object.as_str(), labels.cause], *count)?;
                 }
             }

@@ -114,6 +114,8 @@ fn port(
         name: view.object().to_string(),
         role: role.into(),
         state: state.into(),
+        withdrawn: view.state == PortState::Standby
+            && site.view.withdrawn_trunks.contains(&view.name),
         bridge: view.bridge.to_string(),
         interface: view.interface.to_string(),
         admin: resource::admin(view.admin),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bridge_model::compile::PeerTable;
-use cluster::api::health;
+use cluster::api::{health, site_verdict};
 use proto::v1;
 
 use super::{duration, timestamp};
@@ -26,7 +26,7 @@ pub(crate) fn condition(
         object: cause.object.clone(),
     });
     v1::Condition {
-        severity: status::wire_severity(condition.reason.severity()).into(),
+        severity: status::wire_severity(condition.severity).into(),
         reason: condition.reason.word().to_owned(),
         object: condition.object.clone(),
         message: condition.message.clone(),
@@ -35,6 +35,7 @@ pub(crate) fn condition(
         duration: Some(duration(since.age(now, condition))),
         cause,
         host: None,
+        cause_host: condition.cause_host.as_ref().map(ToString::to_string),
     }
 }
 
@@ -165,6 +166,7 @@ pub(super) fn status(shared: &Shared) -> v1::Status {
         rates: Some(rates(&observed)),
         peers: peers(shared, &site),
         underlay_links: underlay_links(&site),
+        vlans: site_verdict(&observed.coverage),
         convergence: observed.convergence.view(),
         pulse_gap_max: observed.cluster.heartbeat_gap_max.map(duration),
     }

@@ -1,8 +1,7 @@
-use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 
-use bridge_model::replicated::Waiting;
 use bridge_model::topology::VlanSet;
+use failover::coverage::VlanVerdict;
 
 use super::*;
 use crate::state::testing;
@@ -42,6 +41,7 @@ fn n(name: &str) -> Name {
 /// The site and cluster state against which conditions are explained.
 struct Case {
     site: Arc<SiteView>,
+    coverage: Coverage,
     cluster: ClusterView,
     left_out: Vec<LeftOut>,
 }
@@ -49,7 +49,12 @@ struct Case {
 impl Case {
     fn new() -> Self {
         static COMPILED: LazyLock<Arc<SiteView>> = LazyLock::new(|| compiled(SITE));
-        Self { site: Arc::clone(&COMPILED), cluster: ClusterView::default(), left_out: Vec::new() }
+        Self {
+            site: Arc::clone(&COMPILED),
+            coverage: Coverage::default(),
+            cluster: ClusterView::default(),
+            left_out: Vec::new(),
+        }
     }
 
     fn silent(mut self, members: &[&str]) -> Self {
@@ -59,13 +64,22 @@ impl Case {
 
     /// Makes the VLANs of `gw` wait for one of `hosts`, or for a trunk on one of `trunks_down`.
     fn waiting(mut self, hosts: &[&str], trunks_down: &[&str]) -> Self {
-        self.cluster.waiting.push(Waiting {
+        let leg = |host: &&str| Leg {
+            host: n(host),
+            trunk: n("t1"),
+            state: if hosts.contains(host) { LegState::Absent } else { LegState::Down },
+            forwards: Some(false),
+            is_drained: false,
+            is_candidate: true,
+            link_count: 1,
+            min_links: 1,
+        };
+        self.coverage.verdicts.push(VlanVerdict {
             gateway: n("gw"),
-            hosts: hosts.iter().copied().map(n).collect(),
-            trunk_down: trunks_down.iter().copied().map(n).collect(),
-            drained: BTreeSet::new(),
-            missing_and_drained: BTreeSet::new(),
             vids: VlanSet::default(),
+            state: VlanState::Down,
+            legs: hosts.iter().chain(trunks_down).map(leg).collect(),
+            risks: Vec::new(),
         });
         self
     }
@@ -96,7 +110,12 @@ impl Case {
 
         fold(
             &mut found,
-            Facts { site: &self.site, cluster: &self.cluster, left_out: &self.left_out },
+            Facts {
+                site: &self.site,
+                coverage: &self.coverage,
+                cluster: &self.cluster,
+                left_out: &self.left_out,
+            },
         );
 
         assert_eq!(found, expected);

@@ -8,6 +8,7 @@ use bridge_model::topology::{
     Kind, LinkKey, ObjectRef, RedundancyMode, TrunkPort, VlanLink, VlanSet,
 };
 use bridge_model::types::{Name, Tpid, VlanId};
+use failover::coverage::VlanState;
 use fwd::counters::PortSlot;
 use fwd::trace::{Route, Step};
 use wire::ethernet::{HEADER_LEN, MAX_TAGS};
@@ -241,6 +242,13 @@ fn standby(context: &TraceContext<'_>, loss: &Loss) -> Option<Cause> {
         });
     }
     let vid = vlan(context, trunk)?;
+    let coverage = context.shared.observed.lock().coverage.clone();
+    if let Some(verdict) = coverage.verdict(gateway, vid).filter(|it| it.state == VlanState::Down) {
+        return Some(Cause {
+            why: format!("{port} stands by, and VLAN {vid} is down: {}.", verdict.cause_for("it")),
+            fix: "See `sluice status --all-hosts`.".to_owned(),
+        });
+    }
     let mut siblings = context.site.ports.iter().filter(|other| other.bridge == *gateway);
     let sibling = siblings.find(|other| other.name != trunk.name && other.forwarding.contains(vid));
     let (host, active) = if let Some(sibling) = sibling {

@@ -63,7 +63,27 @@ pub(super) fn render(context: &TraceContext<'_>) -> v1::FrameTrace {
         copies: format_copies(context, copies),
         drops: losses.iter().map(|loss| explain_drop(context, loss, &counts)).collect(),
         consumed_as: consumed_as.to_owned(),
+        warnings: warnings(context, copies),
     }
+}
+
+/// Describes the VLANs of the frame's bridge that do not pass, unless the frame stays among local access ports. The
+/// tables cannot show a fault on a switch.
+fn warnings(context: &TraceContext<'_>, copies: &[Copy]) -> Vec<String> {
+    let is_access = |slot| context.view(slot).is_some_and(|port| port.kind == Kind::AccessPort);
+    let is_local = !copies.is_empty()
+        && is_access(context.trace.port)
+        && copies.iter().all(|copy| is_access(copy.port));
+    let Some(origin) = context.origin().filter(|_| !is_local) else { return Vec::new() };
+    let coverage = context.shared.observed.lock().coverage.clone();
+    let index = context.site.topology.index();
+    let warnings = index.links_of_bridge(&origin.owner).filter_map(|key| {
+        let LinkKey { gateway_bridge, vid, .. } = key;
+        let verdict = coverage.verdict(gateway_bridge, *vid).filter(|it| !it.state.passes())?;
+        let (state, cause) = (verdict.state.word(), verdict.cause_for("it"));
+        Some(format!("The verdict on VLAN {vid} of {gateway_bridge} is `{state}`: {cause}."))
+    });
+    warnings.take(DROPS_MAX).collect()
 }
 
 fn line(stage: &str, text: impl Into<String>) -> v1::TraceStep {

@@ -1,0 +1,98 @@
+//! The verdict on a VLAN, which follows from its legs.
+
+use std::collections::BTreeSet;
+
+use bridge_model::topology::VlanSet;
+use bridge_model::types::Name;
+
+use super::{Leg, LegState};
+
+/// Whether a VLAN passes. A worse state compares greater.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum VlanState {
+    Redundant,
+    NoBackup,
+    Unknown,
+    Duplicated,
+    Down,
+}
+
+impl VlanState {
+    /// The word used in the API.
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Redundant => "redundant",
+            Self::NoBackup => "no-backup",
+            Self::Unknown => "unknown",
+            Self::Duplicated => "duplicated",
+            Self::Down => "down",
+        }
+    }
+
+    pub const fn passes(self) -> bool {
+        matches!(self, Self::Redundant | Self::NoBackup)
+    }
+
+    pub const fn has_failed(self) -> bool {
+        matches!(self, Self::Duplicated | Self::Down)
+    }
+}
+
+/// The verdict on VLANs of one gateway bridge whose legs are alike.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct VlanVerdict {
+    pub gateway: Name,
+    pub vids: VlanSet,
+    pub state: VlanState,
+    pub legs: Vec<Leg>,
+    /// The single failures that would stop the VLANs, each as a clause that can follow "if".
+    pub risks: Vec<String>,
+}
+
+impl VlanVerdict {
+    /// The hosts on which the VLANs pass.
+    pub fn forwarders(&self) -> BTreeSet<&Name> {
+        self.hosts(Leg::passes)
+    }
+
+    /// The hosts with a leg that satisfies `test`.
+    pub fn hosts(&self, test: impl Fn(&Leg) -> bool) -> BTreeSet<&Name> {
+        self.legs.iter().filter(|leg| test(leg)).map(|leg| &leg.host).collect()
+    }
+
+    pub fn legs_on<'a>(&'a self, host: &'a Name) -> impl Iterator<Item = &'a Leg> + Clone {
+        self.legs.iter().filter(move |leg| leg.host == *host)
+    }
+
+    /// Whether the legs that satisfy `test` make up a trunk with enough links.
+    pub fn has_trunk_among(&self, test: impl Fn(&Leg) -> bool) -> bool {
+        let left = || self.legs.iter().filter(|leg| test(leg));
+        left().any(|leg| {
+            let same_trunk = left().filter(|other| other.trunk == leg.trunk);
+            same_trunk.map(|other| other.link_count).sum::<usize>() >= leg.min_links
+        })
+    }
+
+    /// Whether another host could carry the VLANs in place of `host`.
+    pub fn survives_without(&self, host: &Name) -> bool {
+        self.has_trunk_among(|leg| leg.is_available() && leg.host != *host)
+    }
+
+    /// Whether the verdict rests on evidence, not on the lack of it.
+    pub fn is_observed(&self) -> bool {
+        let is_proven = |leg: &Leg| leg.passes() && leg.state == LegState::Passing;
+        match self.state {
+            VlanState::Redundant | VlanState::NoBackup => self.legs.iter().any(is_proven),
+            VlanState::Unknown => false,
+            VlanState::Duplicated => true,
+            VlanState::Down => self.legs.iter().all(|leg| leg.state != LegState::Absent),
+        }
+    }
+
+    /// Whether there is a forwarder, and a sign that its frames may not arrive.
+    pub fn is_doubtful(&self) -> bool {
+        let mut passing = self.legs.iter().filter(|leg| leg.passes()).peekable();
+        passing.peek().is_some()
+            && passing.all(|leg| matches!(leg.state, LegState::Doubtful | LegState::NoTunnel))
+    }
+}

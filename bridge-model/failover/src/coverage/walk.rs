@@ -1,0 +1,184 @@
+//! The walk from the site and the evidence to the verdicts.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bridge_model::replicated::{MemberRole, Object, Replicated};
+use bridge_model::topology::{Kind, ObjectRef, Topology, TrunkPort, VlanSet};
+use bridge_model::types::{Name, VlanId};
+
+use super::wording::either;
+use super::{Coverage, Evidence, Leg, LegState, VlanState, VlanVerdict};
+use crate::{Vids, spof};
+
+/// The VLANs that get a verdict: those that are linked, administratively up, and have or had a trunk.
+pub(super) fn in_service(state: &Replicated) -> Vids {
+    let site = &*state.topology;
+    let is_up = |bridge: &Name| site.bridges.get(bridge).is_some_and(|it| it.admin.is_up());
+    let mut all = Vids::new();
+    for gateway in site.gateway_bridges.values().filter(|gateway| gateway.admin.is_up()) {
+        let links = || site.links_of(&gateway.name).filter(|link| is_up(&link.bridge));
+        let trunks = trunks_of(site, &gateway.name);
+        let mut vids: VlanSet = links().map(|link| link.key.vid).collect();
+        vids.retain(|vid| trunks.iter().any(|trunk| trunk.allows(vid)));
+        let uncarried = links().filter(|link| !vids.contains(link.key.vid)).filter_map(|link| {
+            let stamp = state.stamps.get(&ObjectRef::new(Kind::VlanLink, &link.key))?;
+            Some((link.key.vid, stamp.created))
+        });
+        let uncarried: Vec<_> = uncarried.collect();
+        let oldest = uncarried.iter().map(|(_, created)| *created).min();
+        let records = state.history.records().rev();
+        for record in records.take_while(|record| oldest.is_some_and(|it| record.revision > it)) {
+            for change in &record.objects {
+                if let Some(Object::Trunk(trunk)) = change.before.as_ref().map(Object::bare)
+                    && trunk.gateway_bridge == gateway.name
+                    && is_in_use(trunk)
+                {
+                    let older = uncarried.iter().filter(|(_, created)| *created < record.revision);
+                    vids.extend(older.map(|(vid, _)| *vid).filter(|vid| trunk.allows(*vid)));
+                }
+            }
+        }
+        all.insert(gateway.name.clone(), vids);
+    }
+    all
+}
+
+fn is_in_use(trunk: &TrunkPort) -> bool {
+    trunk.admin.is_up() && trunk.attachment.is_some()
+}
+
+fn trunks_of<'a>(site: &'a Topology, gateway: &Name) -> Vec<&'a TrunkPort> {
+    let index = site.index();
+    let trunks = index.trunks_of_gateway(gateway).filter_map(|name| site.trunks.get(name));
+    trunks.filter(|trunk| is_in_use(trunk)).collect()
+}
+
+pub(super) fn judge(state: &Replicated, vlans: &Vids, evidence: Evidence) -> Coverage {
+    let without_failover = spof::without_failover(state);
+    let mut verdicts = Vec::new();
+    for (gateway, vids) in vlans {
+        let walk = Walk {
+            state,
+            evidence: &evidence,
+            gateway,
+            trunks: trunks_of(&state.topology, gateway),
+            leased: spof::leased(state, gateway),
+            has_failover: !without_failover.contains(gateway),
+        };
+        verdicts.extend(walk.classes(vids).into_iter().filter_map(|vids| walk.verdict(vids)));
+    }
+    let gateways = state.members.iter().filter(|member| member.role == MemberRole::Gateway);
+    Coverage { verdicts, without_failover, has_several_gateways: gateways.count() > 1, evidence }
+}
+
+/// The walk of one gateway bridge.
+struct Walk<'a> {
+    state: &'a Replicated,
+    evidence: &'a Evidence,
+    gateway: &'a Name,
+    trunks: Vec<&'a TrunkPort>,
+    leased: VlanSet,
+    has_failover: bool,
+}
+
+impl Walk<'_> {
+    /// Splits `vids` by every set that [`Self::verdict`] looks at.
+    fn classes(&self, vids: &VlanSet) -> Vec<VlanSet> {
+        let mut sets = vec![&self.leased];
+        sets.extend(self.evidence.forwarding.values().filter_map(|all| all.get(self.gateway)));
+        for trunk in &self.trunks {
+            sets.extend(&trunk.allowed);
+            let reports = self.evidence.reports.values();
+            for report in reports.filter_map(|report| report.trunks.as_ref()?.get(&trunk.name)) {
+                sets.extend(report.states.values().chain([&report.forwarded]));
+            }
+        }
+        sets.into_iter().fold(vec![vids.clone()], |classes, set| {
+            let parts = classes.iter().flat_map(|it| [it.intersection(set), it.difference(set)]);
+            parts.filter(|part| !part.is_empty()).collect()
+        })
+    }
+
+    fn verdict(&self, vids: VlanSet) -> Option<VlanVerdict> {
+        let vid = vids.iter().next()?;
+        let mut legs = Vec::new();
+        for trunk in self.trunks.iter().filter(|trunk| trunk.allows(vid)) {
+            let mut link_counts = BTreeMap::<&Name, usize>::new();
+            for link in self.state.topology.links_of_trunk(trunk) {
+                *link_counts.entry(&link.host).or_default() += 1;
+            }
+            legs.extend(link_counts.iter().map(|(host, count)| self.leg(trunk, host, *count, vid)));
+        }
+        let (gateway, state) = (self.gateway.clone(), VlanState::Unknown);
+        let mut verdict = VlanVerdict { gateway, vids, state, legs, risks: Vec::new() };
+        verdict.risks = self.risks(&verdict, vid);
+        verdict.state = match verdict.forwarders().len() {
+            0 if verdict.legs.iter().any(|leg| leg.forwards.is_none()) => VlanState::Unknown,
+            0 => VlanState::Down,
+            1 if verdict.is_doubtful() => VlanState::Unknown,
+            1 if verdict.risks.is_empty() && self.has_failover => VlanState::Redundant,
+            1 => VlanState::NoBackup,
+            _ => VlanState::Duplicated,
+        };
+        Some(verdict)
+    }
+
+    fn leg(&self, trunk: &TrunkPort, host: &Name, link_count: usize, vid: VlanId) -> Leg {
+        let (member, report) = (self.state.members.by_name(host), self.evidence.reports.get(host));
+        let trunks = report.and_then(|report| report.trunks.as_ref());
+        let of_trunk = trunks.and_then(|trunks| trunks.get(&trunk.name));
+        let of_host = self.evidence.forwarding.get(host);
+        let is_unknown = self.evidence.unknown.contains(host);
+        let forwards = of_host.and_then(|all| all.get(self.gateway)).is_some_and(|vids| {
+            vids.contains(vid) && of_trunk.is_none_or(|it| it.forwarded.contains(vid))
+        });
+        let is_behind =
+            trunks.is_some() && of_trunk.is_none() || report.is_some_and(|it| it.lacks_vlans);
+        let reported = of_trunk.map_or(LegState::Assumed, |it| it.state(vid));
+        let state = if of_host.is_none() && !is_unknown {
+            LegState::Absent
+        } else if is_behind && !forwards {
+            LegState::NotProgrammed
+        } else if report.is_some_and(|it| it.resigned.contains(self.gateway)) {
+            reported.min(LegState::Resigned)
+        } else {
+            reported
+        };
+        let is_drained = member.is_some_and(|member| self.state.drained.contains_key(&member.id));
+        let is_gateway = member.is_some_and(|member| member.role == MemberRole::Gateway);
+        let lag = self.state.topology.lag_of_trunk(trunk);
+        Leg {
+            host: host.clone(),
+            trunk: trunk.name.clone(),
+            state,
+            forwards: (!is_unknown).then_some(forwards),
+            is_drained,
+            is_candidate: is_gateway && report.is_some() && !is_drained,
+            link_count,
+            min_links: lag.map_or(1, |lag| lag.lacp.min_links.get().into()),
+        }
+    }
+
+    fn risks(&self, verdict: &VlanVerdict, vid: VlanId) -> Vec<String> {
+        let is_used = |leg: &Leg| leg.is_available() || leg.passes();
+        let hosts = verdict.hosts(is_used);
+        let essential: BTreeSet<&Name> =
+            hosts.iter().copied().filter(|host| !verdict.survives_without(host)).collect();
+        // Spanning tree opens a blocked trunk when its sibling fails.
+        let counts = |leg: &&Leg| {
+            essential.contains(&leg.host) && (is_used(leg) || leg.state == LegState::TreeBlocked)
+        };
+        let legs: Vec<&Leg> = verdict.legs.iter().filter(counts).collect();
+        let of_hosts = match legs[..] {
+            [] => None,
+            [leg, ..] if hosts.len() > 1 && leg.min_links > 1 => {
+                Some(format!("host {} fails: the LAG needs its links", either(&essential)))
+            }
+            [leg] => Some(format!("host {} or its trunk {} fails", leg.host, leg.trunk)),
+            _ => Some(format!("host {} fails", either(&essential))),
+        };
+        let needs_arbiters = hosts.len() > 1 || !hosts.is_empty() && self.leased.contains(vid);
+        let of_leases = self.evidence.lease_risks.iter().filter(|_| needs_arbiters);
+        of_hosts.into_iter().chain(of_leases.cloned()).collect()
+    }
+}
