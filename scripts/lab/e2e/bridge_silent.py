@@ -69,6 +69,7 @@ def _silent(report: Report, pair: Pair, words: str, ways: tuple[str, ...]) -> No
         pair.gateways[name].wait_reason("TRUNK_SILENT", seconds=PATIENCE)
         wait_until(lambda: len(_conditions(pair)) == 1, PATIENCE, 0.2)
         seen.update(_conditions(pair))
+        report.eventually("`ports` shows the trunk as withdrawn", lambda: "withdrawn" in pair.gateways[name].said("ports"))
         return fault.close
 
     fault = play(pair, cause)
@@ -101,6 +102,9 @@ def _missing_vlan(report: Report, pair: Pair) -> None:
         is_named = wait_until(lambda: _conditions(pair) == expected, PATIENCE, 0.2)
         report.check(f"the switch port of the backup lacks VLAN {VID}: status names the VLAN and the trunk",
                      is_named and pair.forwarder() == name, _conditions(pair))
+        report.eventually("the site is not redundant", lambda: "pass; not redundant" in pair.gateways[name].said("status"))
+        refused = pair.gateways[name].cli("drain", name, check=False)
+        report.check("and the forwarder is not drained", f"t-{backup} does not carry VLAN {VID}" in refused.stderr, refused)
     report.check("the condition ends when the VLAN is back", _is_calm(pair), _conditions(pair))
 
 

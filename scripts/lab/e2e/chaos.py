@@ -1,7 +1,8 @@
 """Seeded faults against real daemons, under numbered traffic and continuous writes: `./scripts/soak chaos`, and a few in .ci/run.
 
 The faults are in `chaos_faults`. After each one no frame may have been duplicated or leaked, traffic and redundancy must
-return, and every host must have every acknowledged write. After a failure the run goes on with a new rack.
+return, status must match the streams, and every host must have every acknowledged write.
+After a failure the run goes on with a new rack.
 """
 
 import collections
@@ -23,6 +24,8 @@ _MAX_FAILURES = 10
 _LOG_LINES = 150  # of each member, for a failure
 _KEPT_WRITES = 30  # older ones are deleted once verified, so that the site stays small
 _KEPT_SNAPSHOTS = 4
+# A host with one of these is not in step with its cluster, so its verdicts may be wrong. It is not OK either.
+_OUT_OF_STEP = {"NO_LEADER", "FORWARDER_CONFLICT", "STORE_UNAVAILABLE", "LOG_DIVERGED", "REUSE_WAITING"}
 
 
 def schedule(seed, kinds):
@@ -75,14 +78,27 @@ class Chaos:
             raise LabError("traffic does not return")
 
     def expect_traffic_or_alarm(self):
-        """For a fault that may stop VLANs: no gateway may go on saying OK while one is down."""
-        rack = self.rack
+        """For a fault that may stop VLANs."""
         time.sleep(1)  # longer than a lease, and than `down` looks back
+        self.expect_true_status("redundant", "no-backup")
 
-        def is_honest():
-            return not rack.down() or all(rack.status(name).get("health") != "HEALTH_OK" for name in rack.running(GATEWAYS))
-        if not wait_until(is_honest, PATIENCE, 0.4):
-            raise LabError("status is OK while a VLAN stays down")
+    def expect_true_status(self, *states):
+        """No gateway's verdict is good while a stream is down. Otherwise each host has one of `states`, and is not FAILED."""
+        if not wait_until(lambda: not self._untruth(states), PATIENCE, 0.4) and (untruth := self._untruth(states)):
+            raise LabError(untruth)
+
+    def _untruth(self, states):
+        down = self.rack.down()
+        for name in self.rack.running(GATEWAYS if down else self.rack.HOSTS):
+            status = self.rack.status(name)
+            vlans = status.get("vlans", {})
+            if any(one["reason"] in _OUT_OF_STEP for one in status.get("conditions", [])):
+                continue
+            if down and vlans.get("passing") == vlans.get("total"):
+                return f"{down[0]} stays down, and {name} says: {vlans.get('summary')}"
+            if not down and (status.get("health") == "HEALTH_FAILED" or vlans.get("state") not in states):
+                return f"all streams pass, and {name} says {status.get('health')}: {vlans.get('summary')}"
+        return None
 
     def expect_writes(self):
         """Every host has the writes that were acknowledged so far."""
@@ -101,6 +117,7 @@ class Chaos:
         before = len(self.writer.acknowledged)
         self.expect_traffic()
         self.rack.wait_redundant()
+        self.expect_true_status("redundant")
         if not wait_until(lambda: len(self.writer.acknowledged) > before, PATIENCE):
             raise LabError("no write is acknowledged")
         self.expect_writes()

@@ -52,6 +52,8 @@ def _flap_trunk(chaos, name):
     chaos.note(f"the trunk of {name} is cut")
     plug = chaos.rack.unplug(name)
     chaos.expect_traffic()
+    if chaos.chance(0.5):  # otherwise the flap is short
+        chaos.expect_true_status("no-backup")
     plug()
 
 
@@ -61,6 +63,8 @@ def _flap_trunk(chaos, name):
 def kill(chaos):
     name = chaos.victim(WITNESS, COMPUTE)
     _crash(chaos, name)
+    if name in GATEWAYS:
+        chaos.expect_true_status("no-backup")
     chaos.keep_snapshot(name)
     _boot(chaos, name)
 
@@ -107,6 +111,7 @@ def drain(chaos):
     chaos.note(f"{name} is drained")
     chaos.rack.change(sibling(name), "drain", name)
     chaos.expect_traffic()
+    chaos.expect_true_status("no-backup")
     chaos.rack.change(sibling(name), "undrain", name)
 
 
@@ -134,6 +139,7 @@ def underlay_cable(chaos):
     chaos.note(f"the underlay of {name} is cut")
     plug = chaos.rack.isolate(name)
     chaos.expect_traffic()
+    chaos.expect_true_status("no-backup")
     plug()
 
 

@@ -12,9 +12,9 @@ PART = Part(command="soak operate", tier=Tier.LONG)
 STATUS = "sluice status --all-hosts"
 # A command, and a pattern for its output. GATEWAY is the place of the fault.
 EVIDENCE = {"silent-trunk": (STATUS, "== GATEWAY ==.*TRUNK_SILENT"),
-            "missing-vlan": (STATUS, "== GATEWAY ==.*VLAN_MISSING"),
+            "missing-vlan": (STATUS, r"== [^=]*GATEWAY[^=]* ==.*VLAN_MISSING"),
             "silent-uplink": ("sluice tunnels --all-hosts", r"cn-1 +GATEWAY [^\n]* down"),
-            "small-mtu": (STATUS, r"== cn-1 ==.*way\s+to\s+GATEWAY;")}
+            "small-mtu": (STATUS, r"== [^=]*cn-1[^=]* ==.*way\s+to\s+GATEWAY;")}
 
 
 def run(report: Report) -> None:

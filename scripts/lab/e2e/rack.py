@@ -24,7 +24,8 @@ ROLES = {**dict.fromkeys(GATEWAYS, "gateway"), WITNESS: "witness", COMPUTE: "hos
 PATIENCE = 45.0  # seconds; bounds a hang
 HOLD_SECONDS = 2.0  # the hold time of claims on the rack's timers
 _PER_SECOND = 40
-_NOT_REDUNDANT = {"SINGLE_FAILURE", "NO_FAILOVER", "MEMBER_SILENT", "FORWARDING_ALONE", "DRAINED", "LAG_MEMBER_OUT"}
+_NOT_REDUNDANT = {"SINGLE_FAILURE", "NO_FAILOVER", "MEMBER_SILENT", "FORWARDING_ALONE", "DRAINED", "LAG_MEMBER_OUT",
+                  "LINK_DOWN", "TUNNEL_DOWN", "TUNNEL_NO_ROUTE", "NEIGHBOR_UNRESOLVED", "LEASE_LOST"}
 
 
 def sibling(name):

@@ -68,6 +68,12 @@ def _stalled_worker(report, pair):
         done = _on_witness(pair, "status", "--all-hosts")
         report.check("and names the VLAN",
                      done.returncode == _PROBLEMS and f"no gateway forwards VLAN {VID}" in done.stdout, done)
+        report.eventually("`status` on the witness opens with the verdict", lambda: _on_witness(pair, "status").stdout,
+                          lambda said: said.startswith(f"0 of 1 VLANs pass; {VID} is down: "))
+        report.eventually("and `cluster status` with FAILED", lambda: _on_witness(pair, "cluster", "status").stdout,
+                          lambda said: said.startswith("FAILED"))
+        report.eventually("a trace warns of it", lambda: pair.gateways[COMPUTE].said("trace", "--in", f"p-{COMPUTE}"),
+                          contains(f"VLAN {VID} of gw is `down`"))
         link_readiness.expect(pair, "the link is not ready", _LINK, ("TRUNK_DOWN", "", None), ("NO_FORWARDER", "", None))
         object_state.expect(pair, f"hosts/{GATEWAYS[1]}", "WORKER_STALLED")
         report.eventually("`get vlans` says that the VLAN has no forwarder",
