@@ -81,8 +81,6 @@ impl DataPlane<'_> {
         let mut states = BTreeMap::new();
         if self.working_interfaces(trunk).is_empty() || !is_connected(self.host, trunk) {
             states.insert(LegState::Down, linked.clone());
-        } else if view.withdrawn_trunks.contains(&trunk.name) {
-            states.insert(LegState::Silent, linked.clone());
         } else if let Some(seen) = seen.cloned() {
             states.extend([
                 (LegState::Silent, seen.silent),

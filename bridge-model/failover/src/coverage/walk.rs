@@ -164,10 +164,7 @@ impl Walk<'_> {
         let hosts = verdict.hosts(is_used);
         let essential: BTreeSet<&Name> =
             hosts.iter().copied().filter(|host| !verdict.survives_without(host)).collect();
-        // Spanning tree opens a blocked trunk when its sibling fails.
-        let counts = |leg: &&Leg| {
-            essential.contains(&leg.host) && (is_used(leg) || leg.state == LegState::TreeBlocked)
-        };
+        let counts = |leg: &&Leg| essential.contains(&leg.host) && is_used(leg);
         let legs: Vec<&Leg> = verdict.legs.iter().filter(counts).collect();
         let of_hosts = match legs[..] {
             [] => None,
