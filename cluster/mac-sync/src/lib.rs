@@ -293,6 +293,15 @@ impl Registry {
         }
     }
 
+    /// Records that a MAC was learned behind an external VTEP. A VTEP announces no version that could outrank those of
+    /// the members, so their announcements are ignored until they change.
+    pub fn learned_externally(&mut self, now: Duration, domain: DomainId, mac: u64) {
+        if let Some(record) = self.records.find(Key::new(domain.0, mac)) {
+            self.records.outdate(record);
+            self.gone(now, domain, mac);
+        }
+    }
+
     /// Withdraws every MAC behind a local port.
     pub fn port_gone(&mut self, port: PortId) {
         self.own.port_gone(&self.names, &mut self.records, port.0);

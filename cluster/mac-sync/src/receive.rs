@@ -9,7 +9,7 @@ use proto::cluster::Macs;
 use proto::cluster::macs::Group;
 
 use super::own::announcement_fingerprint;
-use super::records::{Key, LAST_SEQUENCE, LIVE, OWN, Version};
+use super::records::{Key, LAST_SEQUENCE, LIVE, OUTDATED, OWN, Version};
 use super::{MacDomain, Receipt, Registry};
 
 /// The receive state for one member's announcements.
@@ -233,6 +233,7 @@ impl Registry {
             inbound.digest ^= announcement_fingerprint(&self.names, key, &entry);
             let entry = self.records.announcement_mut(id);
             (entry.version, entry.port) = (version, port);
+            entry.set(OUTDATED, false);
             id
         } else {
             if inbound.count >= self.limits.macs_per_peer

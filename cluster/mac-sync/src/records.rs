@@ -121,6 +121,8 @@ pub(super) const MOVED: u16 = 2;
 pub(super) const HELD: u16 = 4;
 /// Flag: the announcement has been sent in a message.
 pub(super) const SENT: u16 = 8;
+/// Flag: the MAC was seen behind an external VTEP after this version of another host's announcement.
+pub(super) const OUTDATED: u16 = 16;
 
 impl Announcement {
     pub(super) fn has(&self, flag: u16) -> bool {
@@ -303,7 +305,9 @@ impl Records {
 
     /// Returns the owner and port of the winning announcement.
     fn winner(&self, record: u32) -> Option<(u16, PortId)> {
-        let counts = |entry: &&Announcement| entry.has(LIVE) && !self.hidden.contains(&entry.owner);
+        let counts = |entry: &&Announcement| {
+            entry.has(LIVE) && !entry.has(OUTDATED) && !self.hidden.contains(&entry.owner)
+        };
         let live = self.chain(record).map(|(_, entry)| entry).filter(counts);
         let newest = live.max_by_key(|entry| (entry.version, self.node_of(entry.owner)));
         newest.map(|entry| (entry.owner, PortId(entry.port)))
@@ -328,6 +332,16 @@ impl Records {
         };
         self.record_mut(record).head = id;
         id
+    }
+
+    /// Marks the other hosts' announcements of a MAC as outdated.
+    pub(super) fn outdate(&mut self, record: u32) {
+        let mut at = self.record(record).head;
+        while let Some(entry) = self.announcements.get_mut(at as usize) {
+            entry.set(OUTDATED, entry.owner != OWN);
+            at = entry.next;
+        }
+        self.touch_if_installed(record);
     }
 
     /// Removes an announcement, and its MAC's record if that has no others.
@@ -364,7 +378,7 @@ impl Records {
         }
     }
 
-    /// Marks a record dirty if the FDB has it as a remote MAC. Called when this host announces the MAC.
+    /// Marks a record dirty if the FDB has it as a remote MAC.
     pub(super) fn touch_if_installed(&mut self, id: u32) {
         if self.record(id).installed != NO_OWNER {
             self.touch(id, false);

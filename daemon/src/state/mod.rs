@@ -30,7 +30,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bridge_model::compile::{HostView, Note, Numbering, Tables};
+use bridge_model::compile::{BridgePortRoute, HostView, Note, Numbering, Tables};
 use bridge_model::replicated::{RotationProgress, WallTime};
 use bridge_model::topology::{Topology, UnderlayLink};
 use bridge_model::types::{BridgePortId, Epoch, Fid, Name, Revision};
@@ -85,6 +85,11 @@ pub struct SiteView {
 }
 
 impl SiteView {
+    /// Returns where a bridge port leads.
+    pub fn route(&self, fid: Fid, bridge_port: BridgePortId) -> Option<BridgePortRoute> {
+        Some(self.tables.fids.get(fid.index())?.bridge_ports.get(bridge_port.index())?.route)
+    }
+
     /// The underlay links that the site gives this host, whether or not their interfaces exist.
     pub fn underlay_links(&self) -> &[UnderlayLink] {
         self.topology.hosts.get(&self.view.host).map_or(&[], |host| &host.underlay)

@@ -134,6 +134,11 @@ impl Learner {
         }
     }
 
+    /// Returns the bridge port behind which another host announces a MAC.
+    pub fn announced_at(&self, fid: Fid, mac: IndividualMac) -> Option<BridgePortId> {
+        self.announced.bridge_port(fid, mac.get().to_u64())
+    }
+
     /// Ends a MAC's announcement but keeps its entry, which then ages like a learned one.
     pub fn start_ageing(&mut self, fid: Fid, mac: IndividualMac) {
         self.announced.remove(fid, mac.get().to_u64());

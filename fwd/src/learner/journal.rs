@@ -2,14 +2,14 @@
 
 use bridge_model::types::{BridgePortId, Fid};
 
-/// A MAC appeared on a local port, moved to another one, or is no longer local.
+/// A MAC appeared on a local port or behind an external VTEP, or is no longer local.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Change {
     /// The address in the low 48 bits.
     pub mac: u64,
     pub fid: Fid,
-    /// The local bridge port, or `None` if the MAC is not local. `None` is also reported for MACs that were never
-    /// reported as local.
+    /// The local port or the external VTEP from which a frame of the MAC came. `None` if the MAC is gone or behind
+    /// another host, even if it was never reported.
     pub bridge_port: Option<BridgePortId>,
 }
 

@@ -441,14 +441,16 @@ impl Learner {
         }
     }
 
-    /// Records for MAC sync whether the MAC is on a local port.
+    /// Records for MAC sync where the MAC is, unless it is behind another host, which reports that itself.
     fn journal_event(&mut self, image: &Image, event: &LearnEvent) {
         if !self.journal.is_kept() {
             return;
         }
-        let is_here = is_local(image, event.fid, event.bridge_port)
+        let from = image.bridge_port(image.fid(event.fid).bridge_ports, event.bridge_port);
+        let is_first_hand = from
+            .is_some_and(|from| image.peer(from).is_none_or(|(peer, _)| !peer.is_host()))
             && !self.statics.contains_key(&(event.fid, event.mac));
-        self.journal.record(event.fid, event.mac, is_here.then_some(event.bridge_port));
+        self.journal.record(event.fid, event.mac, is_first_hand.then_some(event.bridge_port));
     }
 
     /// Restores a static entry that a worker's concurrent move may have overwritten.

@@ -487,3 +487,23 @@ fn invalid_macs_and_names_in_a_message_are_ignored() {
     b.receive(START, NodeId(1), &macs);
     assert_eq!(b.announced(NodeId(1)), 1);
 }
+
+#[test]
+fn returning_host_does_not_regain_a_mac_from_a_vtep_until_it_learns_it_again() {
+    let (mut a, mut b) = pair();
+    learn(&mut a, START, 2, "p1");
+    learn(&mut a, START, 4, "p1");
+    assert!(deliver(START, &mut a, &mut b));
+    let (mut seen, blue) = (table(&mut b), domain(&mut b, "blue"));
+    b.silence(NodeId(1));
+    b.learned_externally(START, blue, 2);
+    b.unsilence(NodeId(1));
+    b.replay(BTreeSet::from([blue]));
+    seen.follow(&mut b);
+    assert_eq!((owner(&seen, 2), owner(&seen, 4)), (None, Some(1)));
+    lose(&mut a, at(2000), 2);
+    learn(&mut a, at(2000), 2, "p1");
+    assert!(deliver(at(2000), &mut a, &mut b));
+    seen.follow(&mut b);
+    assert_eq!(owner(&seen, 2), Some(1));
+}

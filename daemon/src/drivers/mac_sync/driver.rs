@@ -258,7 +258,8 @@ impl<E: Exchange> MacSync<E> {
     /// Returns the withdrawal, if `entry` withdraws a MAC of an Ethernet segment that another trunk may take over.
     fn segment_withdrawal(&self, learner: &Learner, entry: &Entry) -> Option<Withdrawal> {
         let Entry { domain_id, owner, fid, mac, bridge_port: None } = *entry else { return None };
-        let segment = learner.get(fid, mac)?.bridge_port;
+        // The entry may be on a segment because the MAC has moved there, which the withdrawal must not undo.
+        let segment = learner.announced_at(fid, mac)?;
         let may_be_taken_over = match self.routes.trunks_into(domain_id, segment) {
             0 => false,
             // The old forwarder's trunk may just have been deleted.
@@ -320,6 +321,7 @@ fn announce(registry: &mut Registry, routes: &mut Routes, now: Duration, changes
                 registry.learned(now, domain_id, change.mac, port_id);
             }
             Route::Elsewhere(domain_id) => registry.gone(now, domain_id, change.mac),
+            Route::External(domain_id) => registry.learned_externally(now, domain_id, change.mac),
             Route::Private => {}
         }
     }

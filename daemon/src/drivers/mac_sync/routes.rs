@@ -47,7 +47,9 @@ impl Inward {
 pub(super) enum Route {
     /// A port of this host, in a bridge that spans hosts.
     Here(DomainId, PortId),
-    /// The bridge spans hosts, but the bridge port is not on this host.
+    /// An external VTEP.
+    External(DomainId),
+    /// The bridge spans hosts, but the bridge port is neither of these.
     Elsewhere(DomainId),
     /// The bridge exists only on this host, or no longer exists.
     Private,
@@ -138,6 +140,9 @@ impl Routes {
         let Some(bridge_port) = bridge_port else { return Route::Elsewhere(known.domain_id) };
         match known.ports.get(usize::from(bridge_port.0)) {
             Some(Some(target)) => Route::Here(known.domain_id, *target),
+            Some(None) if is_external(&self.site, fid, bridge_port) => {
+                Route::External(known.domain_id)
+            }
             Some(None) | None => Route::Elsewhere(known.domain_id),
         }
     }
@@ -204,10 +209,7 @@ impl Routes {
         bridge_port: BridgePortId,
         host: NodeId,
     ) -> bool {
-        let route = |bridge_port: BridgePortId| {
-            let table = self.site.tables.fids.get(self.fid(domain_id)?.index())?;
-            Some(table.bridge_ports.get(bridge_port.index())?.route)
-        };
+        let route = |bridge_port| self.site.route(self.fid(domain_id)?, bridge_port);
         let host = self.inward.get(&domain_id).and_then(|inward| inward.bridge_port(host, None));
         host.is_some_and(|host| route(host) == route(bridge_port))
     }
@@ -254,6 +256,13 @@ impl Routes {
         let segment = numbering.bridge_port_id(domain, &BridgePortKey::segment(key));
         segment.or_else(|| BridgePortKey::trunks_of(topology, key).any(is_here).then_some(NOWHERE))
     }
+}
+
+fn is_external(site: &SiteView, fid: Fid, bridge_port: BridgePortId) -> bool {
+    let Some(BridgePortRoute::Tunnel { peer, .. }) = site.route(fid, bridge_port) else {
+        return false;
+    };
+    site.tables.underlay.peers.get(peer.index()).is_some_and(|peer| !peer.is_host)
 }
 
 /// Returns the bridge port of the host itself, as opposed to the segments that are reached through its tunnel.

@@ -100,6 +100,20 @@ fn mac_withdrawn_without_a_takeover_is_removed_from_a_local_trunk() {
     assert_eq!((world.at(SERVER), world.announced()), (None, 0));
 }
 
+#[test]
+fn mac_that_moves_from_a_remote_vm_to_the_local_trunk_stays_there() {
+    let mut world = World::new(&site(&[HERE_TRUNK, THERE_TRUNK]));
+    world.learn_there(SERVER);
+    world.settle();
+    let segment = world.shared.site().topology.vlan_links.keys().map(BridgePortKey::segment).next();
+    let (fid, bridge_port) = world.bridge_port("blue", &segment.unwrap());
+    world.events.push(LearnEvent { mac: SERVER, fid, bridge_port, moved_from: None }).unwrap();
+    world.shared.learning.lock().learner.poll(NOW);
+    world.settle();
+    world.pass_hold_time();
+    assert_eq!((world.at(SERVER).as_deref(), world.announced()), (Some("ta"), 1));
+}
+
 /// [`SITE`] with a third host, and a VLAN that leads into `blue` by a trunk of `host`.
 fn with_segment(host: &str) -> String {
     let site = SITE.replace("bridges:", "  - {name: gw-c, vtep: 192.0.2.3}\nbridges:");
