@@ -15,6 +15,7 @@
 pub mod capture;
 mod checksum;
 pub mod counters;
+mod duplicates;
 mod events;
 pub mod frame;
 pub mod heap;

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU8, AtomicU32, AtomicU64, Ordering};
 use bridge_model::types::{Fid, InterfaceId};
 
 use crate::counters::{CounterLayout, PortSlot};
+use crate::duplicates::DuplicateFilter;
 use crate::image::BridgePortImage;
 use crate::lag::LagRegistry;
 use crate::neighbors::NeighborTable;
@@ -66,6 +67,7 @@ pub struct LiveState {
     /// The token buckets of rate limits.
     policers: PolicerRegistry,
     pub(crate) takeover_monitor: TakeoverMonitor,
+    pub(crate) duplicates: DuplicateFilter,
 }
 
 impl LiveState {
@@ -85,6 +87,7 @@ impl LiveState {
             lags: LagRegistry::default(),
             policers: PolicerRegistry::default(),
             takeover_monitor: TakeoverMonitor::default(),
+            duplicates: DuplicateFilter::default(),
         }
     }
 

@@ -22,7 +22,7 @@ use crate::mac::Scalar;
 use crate::pipeline::{
     Admission, Control, Destination, Parsed, Received, RxMeta, Source, Tunnelled, admit,
     admit_inner, begins_packet, check_source, destination, lookup_request, reassembled, receive,
-    redirect_target, siblings, strip_outer_headers, tunnel_fragment,
+    redirect_target, siblings, strip_outer_headers, tunnel_fragment, tunnel_to_df,
 };
 
 use egress::EgressTrace;
@@ -191,6 +191,11 @@ impl<'i> Tracer<'i> {
         let exit = EgressTrace { fid, mark: class.mark, ..self.exit(frame, parsed.rx_meta) };
         match self.destination(parsed) {
             Destination::BridgePort(index) => {
+                if let Some(tunnel) = tunnel_to_df(image, parsed, index, frame.len()) {
+                    self.steps.push(Step::Redirected);
+                    let exit = EgressTrace { mark: Mark::REDIRECTED, ..exit };
+                    return Ok(Verdict::Send(vec![exit.copy(self.bridge_port(tunnel))]));
+                }
                 Ok(Verdict::Send(vec![exit.bridged(self.bridge_port(index))]))
             }
             Destination::Drop(reason) => {

@@ -96,6 +96,7 @@ pub struct AtomicPeer {
     /// The registry's count of peers that are down.
     down_peers: Arc<AtomicU32>,
     is_multihomed: AtomicBool,
+    serves_mlags: AtomicBool,
     /// The IP identification of the next fragmented packet. All workers share it, so that no two use the same value.
     identification: AtomicU32,
 }
@@ -109,6 +110,15 @@ impl AtomicPeer {
 
     pub(crate) fn is_multihomed(&self) -> bool {
         self.is_multihomed.load(Ordering::Relaxed)
+    }
+
+    /// Sets whether the peer is a host that is heard now, and can send into the MLAGs that it shares with this host.
+    pub fn set_serves_mlags(&self, serves: bool) {
+        self.serves_mlags.store(serves, Ordering::Relaxed);
+    }
+
+    pub(crate) fn serves_mlags(&self) -> bool {
+        self.serves_mlags.load(Ordering::Relaxed)
     }
 
     /// Allocates the IP identification for the fragments of one packet.
@@ -167,6 +177,7 @@ impl UnderlayRegistry {
                 is_up: true.into(),
                 down_peers: Arc::clone(&self.down_peers),
                 is_multihomed: false.into(),
+                serves_mlags: false.into(),
                 identification: 0.into(),
             })
         };

@@ -4,6 +4,8 @@
 //! VTEPs. A host that was fenced or cut off announces its own VMs through the other gateways, which have flushed those
 //! MACs.
 
+mod backlog;
+mod mlag;
 mod queries;
 mod recent;
 mod trunk_moves;
@@ -17,6 +19,8 @@ use bridge_model::compile::{
 use bridge_model::topology::{LinkKey, Topology, VlanLink, VlanSet};
 use bridge_model::types::{BridgePortId, Fid, Name};
 
+pub use self::backlog::Backlog;
+pub use self::mlag::{MlagSiblings, Service};
 pub use self::queries::Queries;
 pub use self::recent::{MacSide, RecentMac, RecentMacs};
 pub use self::trunk_moves::{TrunkMoves, TrunkVids};
@@ -59,6 +63,9 @@ pub enum Audience<'a> {
     Fabric(&'a [BridgePortId]),
     /// Announce on these tunnels in every round, because no received frame proves that every VTEP has learned the MAC.
     Tunnels(&'a [BridgePortId]),
+    /// Announce to these gateways in every round, but [tentatively](wire::tunnel::Mark::TENTATIVE): this host was cut
+    /// off, so only they know whether the MAC has moved.
+    Gateways(&'a [BridgePortId]),
 }
 
 impl<'a> Audience<'a> {
@@ -67,8 +74,13 @@ impl<'a> Audience<'a> {
     pub fn in_round(self, round: &Round, is_reached: bool) -> Option<&'a [BridgePortId]> {
         match self {
             Self::Fabric(_) if round.skips_reached && is_reached => None,
-            Self::Fabric(ports) | Self::Tunnels(ports) => Some(ports),
+            _ => Some(self.ports()),
         }
+    }
+
+    pub const fn ports(self) -> &'a [BridgePortId] {
+        let (Self::Fabric(ports) | Self::Tunnels(ports) | Self::Gateways(ports)) = self;
+        ports
     }
 }
 
@@ -77,6 +89,8 @@ struct Listeners {
     trunks: Vec<BridgePortId>,
     /// Tunnels to external VTEPs, which learn the DF only from frames. Sluice hosts learn it from the cluster.
     vteps: Vec<BridgePortId>,
+    /// Tunnels to the gateways without an access port in the bridge. A MAC behind one is in the physical network.
+    bare_gateways: Vec<BridgePortId>,
 }
 
 /// The announcement targets of one round.
@@ -131,8 +145,12 @@ impl<'a> Plan<'a> {
         // MACs for VMs of this host.
         let is_here =
             |bridge_port: &BridgePort| matches!(bridge_port.route, BridgePortRoute::Port { .. });
-        let mut trunks = BTreeSet::new();
+        let (mut trunks, mut bare_gateways) = (BTreeSet::new(), Vec::new());
         for key in links {
+            let bare = hosts(topology, &key.gateway_bridge)
+                .filter(|host| index.ports_at(bridge, host).next().is_none());
+            bare_gateways
+                .extend(bare.filter_map(|host| number(BridgePortKey::Peer(Name::of_peer(host)))));
             let compiled = BridgePortKey::trunks_of(topology, key)
                 .chain([BridgePortKey::segment(key)])
                 .filter_map(number);
@@ -149,6 +167,7 @@ impl<'a> Plan<'a> {
         Some(Listeners {
             trunks: trunks.into_iter().collect(),
             vteps: vteps.filter_map(number).collect(),
+            bare_gateways,
         })
     }
 
@@ -164,13 +183,14 @@ impl<'a> Plan<'a> {
 
     /// Returns where to announce a MAC learned on this bridge port after VIDs were gained.
     pub fn for_gained(&self, fid: Fid, bridge_port: BridgePortId) -> Option<Audience<'_>> {
-        let Listeners { trunks, vteps } = self.listeners(fid)?;
+        let Listeners { trunks, vteps, bare_gateways } = self.listeners(fid)?;
         if trunks.contains(&bridge_port) {
             return (!vteps.is_empty()).then_some(Audience::Tunnels(vteps));
         }
         // Announce only overlay MACs. MACs on other Ethernet segments are announced by the forwarders of those
         // segments.
-        let is_in_overlay = self.site.numbering.locate(fid, bridge_port)?.vid.is_none();
+        let is_in_overlay = self.site.numbering.locate(fid, bridge_port)?.vid.is_none()
+            && !bare_gateways.contains(&bridge_port);
         is_in_overlay.then_some(Audience::Fabric(trunks))
     }
 
@@ -178,7 +198,7 @@ impl<'a> Plan<'a> {
     /// the MAC table.
     pub fn for_recent(&self, mac: &RecentMac) -> Option<(Fid, Audience<'_>)> {
         let fid = self.site.numbering.fid_of(&Domain::Bridge(mac.bridge.clone()))?;
-        let Listeners { trunks, vteps } = self.listeners(fid)?;
+        let Listeners { trunks, vteps, .. } = self.listeners(fid)?;
         match mac.side {
             MacSide::Overlay => Some((fid, Audience::Fabric(trunks))),
             MacSide::Vlan(vid) => {
@@ -198,7 +218,7 @@ impl<'a> Plan<'a> {
     pub fn for_lost(&self, fid: Fid, bridge_port: BridgePortId) -> Option<Audience<'_>> {
         let others = self.lost.get(&fid)?;
         let port = self.site.numbering.locate(fid, bridge_port)?.port;
-        self.site.topology.access_ports.contains_key(&port).then_some(Audience::Tunnels(others))
+        self.site.topology.access_ports.contains_key(&port).then_some(Audience::Gateways(others))
     }
 }
 
@@ -227,6 +247,15 @@ mod tests {
 
     use super::*;
 
+    fn view() -> HostView {
+        let interface = |name: &str| {
+            let name = name.parse().unwrap();
+            InterfaceView { name, mtu: 1500, mac: MacAddr::ZERO, link: Link::Up }
+        };
+        let interfaces = ["vm", "eth1", "up"].map(interface).into();
+        HostView::new("gw-a".parse().unwrap(), interfaces)
+    }
+
     #[test]
     fn segment_reached_through_another_host_gets_no_announcements() {
         let trunks = |host: &str| {
@@ -242,14 +271,8 @@ trunks: [{{name: t, gatewayBridge: gw, host: {host}, interface: eth1}}]
 vlanLinks: [{{gatewayBridge: gw, vid: 10, bridge: blue}}]"
             );
             let topology = &site::parse("site.yaml", &text).unwrap();
-            let interface = |name: &str| {
-                let name = name.parse().unwrap();
-                InterfaceView { name, mtu: 1500, mac: MacAddr::ZERO, link: Link::Up }
-            };
-            let interfaces = ["vm", "eth1", "up"].map(interface).into();
-            let view = HostView::new("gw-a".parse().unwrap(), interfaces);
             let mut numbering = Numbering::default();
-            let tables = &compile(topology, &view, &mut numbering).unwrap().tables;
+            let tables = &compile(topology, &view(), &mut numbering).unwrap().tables;
             let gateway = "gw".parse().unwrap();
             let vids = topology.linked_vids(&gateway);
             let round = Round { gained: [(gateway, vids)].into(), ..Round::default() };
@@ -257,6 +280,32 @@ vlanLinks: [{{gatewayBridge: gw, vid: 10, bridge: blue}}]"
             plan.listeners_of(Fid(1)).unwrap().trunks.len()
         };
         assert_eq!((trunks("gw-a"), trunks("gw-b")), (1, 0));
+    }
+
+    #[test]
+    fn mac_of_the_physical_network_is_not_announced_into_it_without_leases() {
+        let text = "hosts:
+- {name: gw-a, vtep: 192.0.2.1, underlay: [{interface: up, addresses: [192.0.2.1/24]}]}
+- {name: gw-b, vtep: 192.0.2.2}
+tunnelZones: [{name: dc, kind: vxlan, hosts: [gw-a, gw-b]}]
+bridges: [{name: blue, vni: 5001}]
+gatewayBridges: [{name: gw, mode: stp-transparent}]
+trunks:
+- {name: a, gatewayBridge: gw, host: gw-a, interface: eth1}
+- {name: b, gatewayBridge: gw, host: gw-b, interface: eth1, allowed: [10, 11]}
+vlanLinks: [{gatewayBridge: gw, vid: 10, bridge: blue}]";
+        let topology = &site::parse("site.yaml", text).unwrap();
+        let mut numbering = Numbering::default();
+        let tables = &compile(topology, &view(), &mut numbering).unwrap().tables;
+        let link = topology.vlan_links.values().next().unwrap();
+        let gateway = &link.key.gateway_bridge;
+        let gained = [(gateway.clone(), topology.linked_vids(gateway))].into();
+        let site = Site { topology, numbering: &numbering, tables };
+        let plan = Plan::new(site, &Round { gained, ..Round::default() });
+        let sibling = BridgePortKey::Peer(Name::of_peer(&"gw-b".parse().unwrap()));
+        for port_key in [BridgePortKey::segment(&link.key), sibling] {
+            assert_eq!(plan.for_gained(Fid(1), site.bridge_port(link, &port_key).unwrap()), None);
+        }
     }
 
     #[test]

@@ -40,6 +40,7 @@ pub mod rebalance;
 pub mod spof;
 pub mod switchover;
 mod timing;
+pub mod transit;
 mod vids;
 
 pub use timing::Timing;

@@ -110,8 +110,6 @@ impl Timing {
     pub const STALL_MEMORY: Duration = ms(1000);
     /// How long a starting host waits for a peer before it joins shared LAGs anyway.
     pub const FIRST_PEER: Duration = ms(10_000);
-    /// The time that the protocol thread takes for one announcement.
-    pub const ANNOUNCEMENT_PACE: Duration = Duration::from_micros(100);
     /// Equal frames within this window count as duplicates. A busy host delays a frame by less, and end hosts
     /// retransmit later.
     pub const DUPLICATE_WINDOW: Duration = ms(200);
@@ -127,8 +125,8 @@ impl Timing {
     pub const LAG_REVIEW: Duration = ms(50);
     /// A stopping host gives its LACP partners this long to stop sending.
     pub const LAG_LEAVE: Duration = ms(500);
-    /// Trunks lose carrier this long before transit begins. A switch may ignore a shorter interruption.
-    pub const TRANSIT_START: Duration = ms(300);
+    /// A bounced link has no carrier for this long. A switch may ignore a shorter interruption.
+    pub const LINK_BOUNCE: Duration = ms(300);
     /// Link watchdog: the maximum silence, in addition to the slack, of a stopped process or of a worker on a dedicated
     /// core.
     pub const WATCHDOG_STOPPED: Duration = ms(15);

@@ -210,12 +210,9 @@ impl Site {
         }
     }
 
-    /// Returns the ID by which other hosts know a frame's source Ethernet segment. Without leases, a segment that a
-    /// spanning tree may have split has no ID.
+    /// Returns the ID by which other hosts know a frame's source Ethernet segment.
     fn segment_of(&self, arrival: &Arrival) -> SegmentId {
-        let has_segment = matches!(arrival.bridge_port, BridgePortKey::Segment { .. })
-            || self.view.leases.is_some();
-        let key = self.link_key(&arrival.bridge_port).filter(|_| has_segment);
+        let key = self.link_key(&arrival.bridge_port);
         key.and_then(|key| self.topology.segments().get(&key).copied()).unwrap_or_default()
     }
 
@@ -245,6 +242,17 @@ impl Site {
         let from = &arrival.bridge_port;
         if arrival.is_tunnelled() && self.peer_at(to).is_some() {
             return from != to;
+        }
+        // F8 for trunks in transit, which are bridge ports of their own.
+        if let Some(key) = self.link_key(to)
+            && self
+                .topology
+                .gateway_bridges
+                .get(&key.gateway_bridge)
+                .is_some_and(GatewayBridge::transits)
+            && self.topology.segments().get(&key) == Some(&arrival.mark().segment())
+        {
+            return true;
         }
         let Some(key) = self.link_key(from) else { return false };
         let gateway = self.topology.gateway_bridges.get(&key.gateway_bridge);

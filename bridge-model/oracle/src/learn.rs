@@ -41,6 +41,19 @@ impl Oracle {
         Ok(())
     }
 
+    /// Learns the source of a tentative announcement, unless it is known elsewhere (redundancy rule 6).
+    pub(super) fn learn_tentatively(
+        &mut self,
+        arrival: &Arrival,
+        source: IndividualMac,
+    ) -> Result<(), DropReason> {
+        let fixed = self.static_port(arrival.domain.owner(), arrival.payload_vid, source);
+        match fixed.or_else(|| self.learned_port(arrival, source)) {
+            Some(known) if known != arrival.bridge_port => Err(DropReason::AnnouncementStale),
+            _ => self.learn(arrival, source),
+        }
+    }
+
     /// Returns the bridge port on which a MAC is learned in the arrival's domain.
     fn learned_port(&self, arrival: &Arrival, mac: IndividualMac) -> Option<BridgePortKey> {
         let table = match &arrival.domain {

@@ -30,11 +30,18 @@ impl Site {
         self.assigned(key).unwrap_or_else(|| self.df_host(key).into_iter().collect())
     }
 
-    /// Whether a VLAN is represented by a single bridge port on this host. With leases, that is true in every mode
-    /// while another host forwards the VLAN.
+    /// Whether a VLAN is represented by a single bridge port on this host. That is true in every mode
+    /// while another host forwards the VLAN, except without leases for a bridge with static MACs on the trunks.
     pub(super) fn is_one_port(&self, key: &LinkKey) -> bool {
+        let bridge = self.topology.vlan_links.get(key).map(|link| &link.bridge);
+        let has_static_macs = self.topology.static_macs.iter().any(|(at, entry)| {
+            let trunk = self.topology.trunks.get(&entry.port);
+            Some(&at.bridge) == bridge
+                && trunk.is_some_and(|trunk| trunk.gateway_bridge == key.gateway_bridge)
+        });
         let gateway = self.topology.gateway_bridges.get(&key.gateway_bridge);
         gateway.is_some_and(GatewayBridge::has_segments)
-            || self.view.leases.is_some() && self.trunk_bridge_ports(key).is_empty()
+            || self.trunk_bridge_ports(key).is_empty()
+                && (self.view.leases.is_some() || !has_static_macs)
     }
 }

@@ -232,6 +232,8 @@ impl Oracle {
         };
         if !inner.mark.is_redirected() {
             self.learn(&arrival, inner.source)?;
+        } else if !inner.mark.is_flooded() && inner.header.destination.is_group() {
+            self.learn_tentatively(&arrival, inner.source)?;
         }
         let transit = Transit::unchanged(&inner.frame, inner.header).with_priority(inner.priority);
         self.forward(&arrival, &transit)

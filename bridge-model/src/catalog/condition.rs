@@ -337,7 +337,7 @@ conditions! {
         effect: "Prometheus cannot scrape this host. Forwarding is not affected.",
         remedy: "Free the port (`ss -ltnp` names its program) or give the host that address; sluiced keeps trying. Or correct `metrics.listen` in the node file and restart sluiced.";
     WatchdogLost = "WATCHDOG_LOST", Warning,
-        meaning: "The link watchdog, the process `sluice-guard`, has ended.",
+        meaning: "The link watchdog, the process `sluice-guard`, has ended or is stuck.",
         effect: "None yet. If sluiced dies or stalls, its trunks keep their carrier, and switches send to them until LACP or spanning tree times out.",
         remedy: "Restart sluiced, which starts a new watchdog. `journalctl -k` shows whether the kernel killed it for lack of memory.";
     PathLost = "PATH_LOST", Warning,
@@ -487,6 +487,10 @@ conditions! {
         effect: "None: the LAG works.",
         remedy: "Nothing.",
         details: "The message says how many links are in use, and gives the partner's system ID, priority and key as the switch shows them.";
+    LagPartnerSlow = "LAG_PARTNER_SLOW", Info,
+        meaning: "The LACP partner of a LAG uses the long time-out, whatever the LAG's own `rate` is.",
+        effect: "None yet. If a gateway hangs with carrier, or its frames stop reaching the switch, the switch sends into that link for 90 s instead of 3 s.",
+        remedy: "Set the short time-out on the switch: `lacp rate fast` on its ports, or `lacp-time=fast` on Open vSwitch.";
     LagWithoutLacp = "LAG_WITHOUT_LACP", Info,
         meaning: "A LAG is up without an LACP partner: it is static, or has fallen back to one link.",
         effect: "Nothing verifies that the links end in one port channel. A LAG that has fallen back has the bandwidth of one link.",

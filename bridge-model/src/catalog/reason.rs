@@ -212,6 +212,12 @@ drop_reasons! {
     SplitHorizon = "split_horizon", Forward, Expected,
         "The only way out is another trunk of the same Ethernet segment, and a frame never returns to the segment that it came from.",
         "Usually nothing. A high rate means that the trunks of this gateway bridge lead to different networks: use `stp-transparent` with transit.";
+    Duplicate = "duplicate", Forward, Expected,
+        "An external VTEP flooded this unicast frame to several gateways of an MLAG, and another copy was forwarded.",
+        "Nothing. The VTEP floods until the destination sends a frame to it.";
+    AnnouncementStale = "announcement_stale", Learn, Expected,
+        "A host that was cut off announced a MAC that has moved elsewhere meanwhile.",
+        "Nothing, if the end host has moved. Otherwise two end hosts have the same MAC.";
     NoDestination = "no_destination", Forward, Expected,
         "The frame has to be flooded, but its bridge has no other port that is up.",
         "Bind or bring up another port of the bridge.";

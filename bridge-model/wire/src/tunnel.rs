@@ -39,6 +39,9 @@ impl Mark {
     /// Only a frame without a mark is redirected. This excludes frames that were already redirected, flooded frames,
     /// which other hosts also have, and frames from an Ethernet segment, which could loop back to it.
     pub const REDIRECTED: Self = Self(Self::SEGMENT);
+    /// Marks a broadcast that announces a MAC which may have left the sending host. A receiver that knows the MAC
+    /// elsewhere drops it. The value is unambiguous, because a redirected broadcast is always marked as flooded too.
+    pub const TENTATIVE: Self = Self::REDIRECTED;
     const FLOODED: u8 = 0x80;
     const SEGMENT: u8 = 0x7f;
 

@@ -23,6 +23,7 @@ mod publisher;
 mod punts;
 mod reuse;
 mod shared_lags;
+mod silent_lag_members;
 mod site_file;
 mod trunk_probes;
 
@@ -56,6 +57,7 @@ use self::punts::Punts;
 pub use self::reuse::ReportedRevision;
 use self::reuse::Reuse;
 use self::shared_lags::SharedLags;
+use self::silent_lag_members::SilentLagMembers;
 use self::site_file::SiteFileDriver;
 pub use self::site_file::{EditCheck, SiteSource};
 use self::trunk_probes::TrunkProbes;
@@ -132,6 +134,7 @@ struct Control {
     links: LinkPoller,
     lldp: Lldp,
     shared_lags: SharedLags,
+    silent_lag_members: SilentLagMembers,
     suppressing: Domains,
     transit: Transit,
     protocol: ProtocolHandle,
@@ -165,6 +168,7 @@ pub fn spawn(parts: Parts) -> std::io::Result<(ControlHandle, JoinHandle<Vec<Sto
         links: LinkPoller::new(shared(), parts.monitor, parts.ticks_per_second),
         lldp: Lldp::default(),
         shared_lags: SharedLags::default(),
+        silent_lag_members: SilentLagMembers::default(),
         suppressing: Domains::default(),
         transit: parts.transit,
         protocol: parts.protocol,
@@ -194,6 +198,7 @@ impl Control {
         }
         self.publisher.cancel_replies();
         self.transit.open(&self.shared.interfaces.all(), Duration::MAX);
+        self.silent_lag_members.bounces.end_due(&self.shared.interfaces.all(), Duration::MAX);
         self.failover.stop();
         // Stop the protocols first, so that their final frames go out with the workers' last frames.
         self.lldp.stop(&self.shared, &self.protocol);
@@ -283,11 +288,13 @@ impl Control {
     fn tick(&mut self) {
         let now = self.shared.now();
         self.follow_punts(now);
+        self.transit.tick(&self.shared, &self.failover.keeper);
         self.punts.take_samples(now, &self.compiler, &mut self.protection);
         self.follow_protection(now);
         self.follow_leases();
         self.follow_trunk_probes(now);
         self.shared_lags.exchange(now, &self.shared, &self.failover.keeper, &self.protocol);
+        self.silent_lag_members.tick(&self.shared);
         self.follow_peers();
         self.follow_fabric();
         self.follow_learner();
@@ -306,6 +313,9 @@ impl Control {
         let claims = &failover.keeper.claims;
         let scopes =
             punts.take_frames(now, view, &compiler.slots, protection, trunk_probes, claims);
+        for interface in punts.with_bpdu.drain(..) {
+            self.transit.record_bpdu(now, interface);
+        }
         let Some(first) = scopes.first() else { return };
         // Per-VLAN spanning trees signal one change per VLAN. Changes that arrive together make one flush.
         tracing::info!(scope = %first, further_scopes = scopes.len() - 1, "topology change in the fabric: MAC tables flushed");

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bridge_model::catalog::reason::{DropReason, PuntReason};
 use bridge_model::compile::{HostView, Scope};
 use bridge_model::topology::Binding;
-use bridge_model::types::Name;
+use bridge_model::types::{InterfaceId, Name};
 use fwd::counters::{CounterSlots, Owner, PortSlot};
 use fwd::{DropSample, PuntFrame};
 use protocols::stp::snoop::Snooper;
@@ -29,6 +29,8 @@ pub(super) struct Punts {
     frames: Vec<Consumer<PuntFrame>>,
     samples: Vec<Consumer<DropSample>>,
     snooper: Snooper,
+    /// The interfaces on which BPDUs have arrived. The caller of `take_frames` empties the list.
+    pub(super) with_bpdu: Vec<InterfaceId>,
 }
 
 impl Punts {
@@ -37,7 +39,7 @@ impl Punts {
         frames: Vec<Consumer<PuntFrame>>,
         samples: Vec<Consumer<DropSample>>,
     ) -> Self {
-        Self { shared, frames, samples, snooper: Snooper::default() }
+        Self { shared, frames, samples, snooper: Snooper::default(), with_bpdu: Vec::new() }
     }
 
     /// Dispatches the control frames. Returns the scopes to flush because of spanning tree topology changes.
@@ -56,6 +58,7 @@ impl Punts {
                 let Ok(frame) = self.frames[worker].pop() else { break };
                 match frame.reason {
                     PuntReason::Bpdu | PuntReason::Pvst => {
+                        self.with_bpdu.push(frame.interface);
                         let Some(interface) = view.interface(frame.interface) else { continue };
                         let binding =
                             Binding { host: view.host.clone(), interface: interface.name.clone() };

@@ -1,5 +1,6 @@
 //! Threads and I/O: each driver connects a state machine, a device or a file to the shared state.
 
+pub mod bounce;
 pub mod claims;
 pub mod devices;
 pub mod dpdk_log;

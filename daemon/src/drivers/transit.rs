@@ -1,5 +1,5 @@
-//! Bounces a trunk's link before transit starts, so that spanning tree sees the new path first (redundancy rule 4,
-//! "start").
+//! Bounces a trunk's link before transit starts or resumes, so that spanning tree sees the path first, and when the
+//! other trunk is lost (redundancy rule 4).
 //!
 //! A switch port that has had carrier for a while is forwarding. If a gateway starts passing data between two such
 //! ports, there is a loop for the seconds until the switches exchange BPDUs, in which one broadcast becomes a hundred
@@ -9,24 +9,45 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use bridge_model::compile::{HostView, Link};
+use bridge_model::compile::HostView;
 use bridge_model::topology::{Topology, TrunkPort};
-use bridge_model::types::InterfaceId;
+use bridge_model::types::{InterfaceId, Name};
 use failover::Timing;
-use rte_rs::DeviceError;
+use failover::transit::{Cable, Duty, End};
+use fwd_worker::Links;
 
+use super::bounce::Bounces;
+use super::failover::LeaseKeeper;
 use crate::state::interfaces::Interfaces;
+use crate::state::{Shared, SiteView};
 
-/// Tracks the trunk interfaces that forward trunk to trunk (transit), and briefly holds down the links of those that
-/// join.
-#[derive(Debug, Default)]
+/// The interfaces of each local trunk in transit, by gateway bridge.
+type Trunks = BTreeMap<Name, Vec<Vec<InterfaceId>>>;
+
+/// Tracks the trunk interfaces that forward trunk to trunk (transit), and bounces their links.
+#[derive(Debug)]
 pub struct Transit {
+    links: Links,
     members: BTreeSet<InterfaceId>,
-    /// The interfaces that are joining transit, and when their links were taken down.
-    joining: BTreeMap<InterfaceId, Duration>,
+    trunks: Trunks,
+    cables: BTreeMap<Name, Cable>,
+    bounces: Bounces,
+    /// The links are being bounced after a stall.
+    is_resuming: bool,
 }
 
 impl Transit {
+    pub fn new(links: Links) -> Self {
+        Self {
+            links,
+            members: BTreeSet::new(),
+            trunks: Trunks::new(),
+            cables: BTreeMap::new(),
+            bounces: Bounces::default(),
+            is_resuming: false,
+        }
+    }
+
     /// Takes down the links that join transit in a site that is about to run.
     pub fn follow(
         &mut self,
@@ -36,49 +57,88 @@ impl Transit {
         now: Duration,
     ) {
         let members = members(topology, view);
-        for id in members.difference(&self.members) {
-            if set(interfaces, *id, Link::Down) {
-                self.joining.insert(*id, now);
-            }
+        for id in members.symmetric_difference(&self.members) {
+            self.links.set_transit(*id, members.contains(id));
         }
-        self.members = members;
+        for id in members.difference(&self.members) {
+            self.bounces.begin(interfaces, *id, now, "transit starts");
+        }
+        (self.members, self.trunks) = (members, trunks(topology, view));
+        self.cables.retain(|gateway, _| self.trunks.contains_key(gateway));
     }
 
     /// Drops the transit state of an interface whose device has changed, so that its link is bounced again when it
     /// rejoins.
     pub fn forget(&mut self, id: InterfaceId) {
         self.members.remove(&id);
-        self.joining.remove(&id);
+        self.links.set_transit(id, false);
+        self.bounces.forget(id);
+    }
+
+    pub fn record_bpdu(&mut self, now: Duration, interface: InterfaceId) {
+        self.cables.values_mut().for_each(|cable| cable.record_bpdu(now, interface));
+    }
+
+    /// Takes down all links after a stall, and the link whose other end is lost.
+    pub fn tick(&mut self, shared: &Shared, leases: &LeaseKeeper) {
+        let has_stalled = self.links.has_transit_stalled();
+        let (now, site, interfaces) = (shared.now(), shared.site(), shared.interfaces.all());
+        if has_stalled && !std::mem::replace(&mut self.is_resuming, true) {
+            for id in &self.members {
+                self.bounces.begin(&interfaces, *id, now, "no BPDU has passed during a stall");
+            }
+        }
+        for (gateway, trunks) in &self.trunks {
+            let [one, other] = &trunks[..] else { continue };
+            let ends = [one, other].map(|ids| End {
+                interfaces: ids,
+                is_up: ids.iter().any(|id| self.links.is_up(*id)),
+            });
+            let timing = Timing::of(site.topology.failover_timers());
+            let cable = self.cables.entry(gateway.clone()).or_default();
+            for id in cable.follow(now, timing, ends, |end| duty(now, &site, leases, gateway, end))
+            {
+                self.bounces.begin(&interfaces, *id, now, "the other transit trunk is down");
+            }
+        }
     }
 
     /// Brings up the links that have been down long enough. Call only when every worker runs the new site.
     pub fn open(&mut self, interfaces: &Interfaces, now: Duration) {
-        self.joining.retain(|id, since| {
-            let waits = now.saturating_sub(*since) < Timing::TRANSIT_START;
-            if !waits {
-                set(interfaces, *id, Link::Up);
-            }
-            waits
-        });
+        self.bounces.end_due(interfaces, now);
+        if self.bounces.is_empty() && std::mem::take(&mut self.is_resuming) {
+            self.links.resume_transit();
+        }
     }
 }
 
-/// Returns whether the driver has carried out the change, with or without an effect on the link.
-fn set(interfaces: &Interfaces, id: InterfaceId, link: Link) -> bool {
-    let Some(interface) = interfaces.get(id) else { return false };
-    let done = interface.set_link(link);
-    if let Err(error) = &done {
-        tracing::warn!(
-            interface = %interface.name, %error,
-            "cannot toggle the link of this trunk, so the switch may forward on it before spanning tree converges: set the switch port down and up once"
-        );
+fn duty(
+    now: Duration,
+    site: &SiteView,
+    leases: &LeaseKeeper,
+    gateway: &Name,
+    end: End<'_>,
+) -> Duty {
+    if site.tables.underlay.links.iter().any(|link| end.interfaces.contains(&link.interface)) {
+        return Duty::Needed;
     }
-    matches!(done, Ok(()) | Err(DeviceError::LinkStaysUp { .. }))
+    let linked = site.topology.linked_vids(gateway);
+    if linked.is_empty() {
+        return Duty::None;
+    }
+    let claims = leases.with_gateway(|state| state.peer_claims(now));
+    let elsewhere = claims.values().filter_map(|vids| vids.get(gateway));
+    let rest = elsewhere.fold(linked, |rest, vids| rest.difference(vids));
+    if rest.is_empty() { Duty::Standby } else { Duty::Needed }
 }
 
 /// Returns the local interfaces that take part in transit, according to the site alone.
 pub fn members(topology: &Topology, view: &HostView) -> BTreeSet<InterfaceId> {
-    let mut members = BTreeSet::new();
+    trunks(topology, view).into_values().flatten().flatten().collect()
+}
+
+fn trunks(topology: &Topology, view: &HostView) -> Trunks {
+    let mut all = Trunks::new();
     let gateways = topology.gateway_bridges.values();
     for gateway in gateways.filter(|gateway| gateway.transits() && gateway.admin.is_up()) {
         let is_up =
@@ -91,10 +151,10 @@ pub fn members(topology: &Topology, view: &HostView) -> BTreeSet<InterfaceId> {
         let trunks = topology.trunks.values().filter(is_up).map(here);
         let trunks: Vec<_> = trunks.filter(|links| !links.is_empty()).collect();
         if trunks.len() > 1 {
-            members.extend(trunks.into_iter().flatten());
+            all.insert(gateway.name.clone(), trunks);
         }
     }
-    members
+    all
 }
 
 #[cfg(test)]

@@ -77,6 +77,8 @@ pub struct Engine {
     pub control: ControlHandle,
     /// The fail-over state machine, which enforces leases on the workers.
     pub leases: Arc<LeaseKeeper>,
+    /// The link state that the workers read.
+    pub links: Links,
     /// The node file's cluster and API settings.
     pub listeners: Listeners,
     /// Whether the site file is missing or a copy of a revision, and so holds no edit unknown to the cluster.
@@ -331,7 +333,7 @@ fn assemble(
     let revision = loaded.revision.unwrap_or_default();
     install(&mut learner, &image, &compiled, clock.now());
 
-    let mut transit = Transit::default();
+    let mut transit = Transit::new(links.clone());
     transit.follow(&loaded.topology, &view, &interfaces.table, clock.now());
     let shares = interfaces.assignment.initial_ports();
     let (mailboxes, inputs) =
@@ -362,8 +364,14 @@ fn assemble(
     let learn = mac_learning::spawn(&shared, &runtime.plan).map_err(|why| error(&why))?;
     let run = Run::new(Duration::from_millis(clock.wall().0), random_seed()?);
     let leases = Arc::new(LeaseKeeper::new(&shared, run, ticks_per_second));
-    let protocol =
-        spawn_protocols(&shared, &leases, links, spawned.protocols, spawned.originators)?;
+    let protocol = spawn_protocols(
+        &shared,
+        node,
+        &leases,
+        links.clone(),
+        spawned.protocols,
+        spawned.originators,
+    )?;
     let protection =
         PortProtection::new(Arc::clone(&shared), random_seed()?, random()?, compiled.watched);
     let (control, thread) = control::spawn(Parts {
@@ -394,6 +402,7 @@ fn assemble(
         shared,
         control,
         leases,
+        links,
         listeners: Listeners::of(node),
         file_is_copy: loaded.revision.is_some() || loaded.fingerprint.is_none(),
         files: store,
@@ -429,6 +438,7 @@ fn install(learner: &mut Learner, image: &Arc<Image>, compiled: &Compiled, now: 
 /// Starts the protocol thread.
 fn spawn_protocols(
     shared: &Shared,
+    node: &NodeFile,
     leases: &Arc<LeaseKeeper>,
     links: Links,
     rings: Vec<rtrb::Consumer<fwd::ProtocolFrame>>,
@@ -443,6 +453,7 @@ fn spawn_protocols(
         live,
         rings,
         originators,
+        announcement_pace: Duration::from_secs(1) / node.announce_rate,
         facts: Facts::new((&site.tables, site.epoch), &site.slots, BTreeSet::new())
             .suppressing(&Domains::of(&site.topology, &site.tables, &site.numbering)),
         leases: Arc::clone(leases),

@@ -62,7 +62,7 @@ pub fn run(node_path: &Path) -> Result<(), FatalError> {
         .build()
         .map_err(|why| error(&why))?;
     link_watchdog
-        .follow(Arc::clone(&engine.shared), Arc::clone(&engine.leases))
+        .follow(Arc::clone(&engine.shared), Arc::clone(&engine.leases), engine.links.clone())
         .map_err(|why| error(&why))?;
     // Install the handlers before announcing readiness, so that SIGTERM always causes a clean stop.
     let signals = runtime.block_on(async { Signals::listen() })?;

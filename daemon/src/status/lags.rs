@@ -32,6 +32,12 @@ pub(super) fn conditions(shared: &Shared, site: &SiteView, list: &mut Vec<Condit
             let message = format!("{used} of {all} links{whose} are in use, to {partner}");
             list.push(Condition::new(Reason::LagPartner, object.clone(), message));
         }
+        if site.topology.lags.get(name).is_some_and(|lag| lag.members.len() > 1)
+            && view.members.iter().any(MemberView::has_slow_partner)
+        {
+            let message = "the switch uses the long LACP time-out: a link that fails with carrier can lose frames for 90 s";
+            list.push(Condition::new(Reason::LagPartnerSlow, object.clone(), message.to_owned()));
+        }
         if let Some(message) = without_lacp(view, site) {
             list.push(Condition::new(Reason::LagWithoutLacp, object.clone(), message));
         }

@@ -10,12 +10,18 @@ use proto::v1;
 use rte_rs::LinkState;
 
 use crate::frames::{ALL, number, tagged, test_mac};
-use crate::gateway::{Gateway, INTERFACES, SITE, enter_new_namespaces, wait_for};
+use crate::gateway::{Gateway, INTERFACES, SITE, enter_new_namespaces, ip, wait_for};
 use crate::wire::Wire;
 
 /// Whether the far end of a cable has carrier.
 fn has_carrier(end: &str) -> bool {
     fs::read_to_string(format!("/sys/class/net/{end}/carrier")).unwrap().trim() == "1"
+}
+
+/// Returns how often the far end of a cable has lost or gained carrier.
+fn changes(end: &str) -> u32 {
+    let path = format!("/sys/class/net/{end}/carrier_changes");
+    fs::read_to_string(path).unwrap().trim().parse().unwrap()
 }
 
 #[track_caller]
@@ -143,6 +149,17 @@ fn killed_watchdog_is_reported_and_frames_still_pass() {
     gateway.stop();
 }
 
+#[test]
+fn stuck_watchdog_is_reported_and_does_not_hold_up_a_stop() {
+    enter_new_namespaces();
+    let _cables = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
+    let (gateway, client) = Gateway::start_default();
+    kill(gateway.watchdog(), Signal::SIGSTOP).unwrap();
+    assert!(wait_for("the condition", || client.message_of("WATCHDOG_LOST")).contains("stuck"));
+    gateway.stop();
+    assert!(has_carrier("p1"));
+}
+
 /// Returns a site and interfaces with the default trunk plus two transit trunks.
 fn ring() -> (String, String) {
     let site = SITE
@@ -193,10 +210,6 @@ fn enabling_transit_bounces_the_trunk_links_once() {
     let mut gateway = Gateway::new(&interfaces);
     fs::write(gateway.site(), site.replace(", transit: true", "")).unwrap();
     gateway.start().wait_forwarding(4);
-    let changes = |end: &str| -> u32 {
-        let path = format!("/sys/class/net/{end}/carrier_changes");
-        fs::read_to_string(path).unwrap().trim().parse().unwrap()
-    };
     let before = [1, 2, 3].map(|number| changes(&format!("p{number}")));
 
     fs::write(gateway.site(), &site).unwrap();
@@ -210,5 +223,57 @@ fn enabling_transit_bounces_the_trunk_links_once() {
     gateway.signal(Signal::SIGHUP);
     gateway.connect().wait_forwarding(4);
     assert_eq!([1, 2, 3].map(|number| changes(&format!("p{number}"))), expected);
+    gateway.stop();
+}
+
+/// Starts a gateway with the site of [`ring`], and returns it with the cables p1 to p4 once transit passes frames.
+fn start_ring() -> (Gateway, [Wire; 4]) {
+    enter_new_namespaces();
+    let ends = [("eth1", "p1"), ("eth2", "p2"), ("eth3", "p3"), ("vm1", "p4")];
+    let cables = ends.map(|(near, far)| Wire::cable(near, far));
+    let (site, interfaces) = ring();
+    let mut gateway = Gateway::new(&interfaces);
+    fs::write(gateway.site(), site).unwrap();
+    gateway.start().wait_forwarding(4);
+    first_in_transit(&cables, 1);
+    (gateway, cables)
+}
+
+/// Sends frames with number `sent` from p2, and returns the number of the first frame that reaches p3.
+fn first_in_transit([_, west, east, _]: &[Wire; 4], sent: u32) -> u32 {
+    wait_for("transit", || {
+        (has_carrier("p2") && has_carrier("p3")).then_some(())?;
+        west.send(&tagged(20, ALL, test_mac(1), sent));
+        east.receive().map(|frame| number(&frame))
+    })
+}
+
+#[test]
+fn paused_host_bounces_its_transit_links_before_it_passes_data() {
+    let (gateway, cables) = start_ring();
+    let before = ["p2", "p3"].map(changes);
+    kill(gateway.watchdog(), Signal::SIGSTOP).unwrap();
+    gateway.signal(Signal::SIGSTOP);
+    // The length of the pause is the fault.
+    std::thread::sleep(failover::Timing::WATCHDOG_TRANSIT * 5 / 4);
+    while cables[2].receive().is_some() {}
+    cables[1].send(&tagged(20, ALL, test_mac(1), 2));
+    gateway.signal(Signal::SIGCONT);
+    wait_for("the bounce", || (["p2", "p3"].map(changes) == before.map(|n| n + 2)).then_some(()));
+    assert_eq!(first_in_transit(&cables, 3), 3);
+    kill(gateway.watchdog(), Signal::SIGCONT).unwrap();
+    gateway.stop();
+}
+
+#[test]
+fn lost_transit_link_is_passed_on_to_the_port_that_got_its_bpdus() {
+    let (gateway, [_trunk, west, east, _guest]) = start_ring();
+    let mut bpdu = vec![1, 0x80, 0xc2, 0, 0, 0, 2, 0, 0, 0, 0, 1, 0, 38, 0x42, 0x42, 3];
+    bpdu.resize(60, 0);
+    west.send(&bpdu);
+    east.expect_where(|frame| frame == bpdu);
+    let before = changes("p3");
+    ip("link set p2 down");
+    wait_for("the bounce", || (changes("p3") == before + 2).then_some(()));
     gateway.stop();
 }

@@ -52,7 +52,7 @@ const MAX_FIDS: usize = 0x1_0000;
 /// Up to this many unreferenced bridge ports never trigger a full re-encoding.
 const TOLERATED_WASTE: usize = 256;
 
-/// The inputs that an image was built from. Workers do not read them.
+/// The inputs that an image was built from. Workers read only the MLAG ports.
 #[derive(Debug)]
 pub(super) struct Source {
     pub(super) tables: Tables,
@@ -175,6 +175,8 @@ impl Image {
         let source = Source { tables: tables.clone(), exits, bridge_ports, waste, parent, changed };
         let has_suppression = domains.fids.iter().any(|fid| fid.suppresses);
         let has_rate_limits = domains.fids.iter().any(|fid| fid.has_rate_limits);
+        let has_mlag_ports = tables.lags.iter().any(|lag| lag.is_shared)
+            && tables.fids.iter().any(|fid| !fid.mlag_ports.is_empty());
         Ok(Self {
             source: Arc::new(source),
             epoch: parts.epoch,
@@ -185,7 +187,9 @@ impl Image {
             absent,
             has_suppression,
             has_rate_limits,
-            has_burst_extras: has_suppression || has_rate_limits,
+            has_mlag_ports,
+            ticks_per_second: parts.ticks_per_second,
+            has_burst_extras: has_suppression || has_rate_limits || has_mlag_ports,
             fids: domains.fids.into(),
             bridge_ports: domains.bridge_ports.into(),
             has_switchover: !tables.switchovers.is_empty(),

@@ -87,13 +87,17 @@ pub struct Image {
     pub(crate) has_suppression: bool,
     /// At least one bridge port has a rate limit.
     pub(crate) has_rate_limits: bool,
-    /// Either of the two flags above, so that a burst of a site with neither tests only one.
+    /// At least one bridge has [MLAG ports](Self::mlag_ports).
+    pub(crate) has_mlag_ports: bool,
+    /// Any of the three flags above, so that a burst of a site with none tests only one.
     pub(crate) has_burst_extras: bool,
     /// At least one VLAN is in switchover.
     pub(crate) has_switchover: bool,
     /// Whether flooding needs more than the flood list and storm control, because a VLAN is in switchover, the host has
     /// a sibling gateway, or a bridge port has a rate limit.
     pub(crate) has_flood_extras: bool,
+    /// The frequency of the workers' clock.
+    pub(crate) ticks_per_second: u64,
     /// The ingress tables of the underlay.
     pub(crate) underlay: UnderlayImage,
     pub(crate) stacks: Box<[Arc<ClassTable>]>,
@@ -288,6 +292,11 @@ impl Image {
     #[inline]
     pub(crate) fn lag(&self, bridge_port: &BridgePortImage) -> Option<&LagImage> {
         self.lags.get(bridge_port.as_lag())
+    }
+
+    /// Returns the [MLAG ports](bridge_model::compile::FidTable::mlag_ports) of a learning domain.
+    pub(crate) fn mlag_ports(&self, fid: Fid) -> &[(BridgePortId, Option<BridgePortId>)] {
+        self.source.tables.fids.get(fid.index()).map_or(&[], |table| &table.mlag_ports)
     }
 
     /// Returns the index of a bridge port's egress storm limits; 0 is none.

@@ -9,7 +9,7 @@ use super::lookup::{LearnSender, SlowLookup, select_arp_nd};
 use super::police::Policed;
 use super::rewrite::{rewrite_burst, rewrite_burst_for_lag};
 use super::scratch::{Action, Punted, Scratch};
-use super::{decap, failover, lookup, parse};
+use super::{decap, failover, lookup, mlag, parse};
 use crate::frame::{BURST, Frame, FrameBurst, Io, Stage};
 use crate::image::{BridgePortImage, ClassEntry, Image, InterfaceImage};
 use crate::live::Lease;
@@ -75,6 +75,9 @@ impl<I: Io> Burst for BurstJob<'_, I> {
             if image.has_suppression {
                 requests = select_arp_nd(frames, scratch);
             }
+            if image.has_mlag_ports && interface.has_underlay {
+                policed.limited = policed.limited | mlag::select(image, scratch, all);
+            }
             class = class.filter(|_| requests | policed.limited == Lanes::NONE);
         }
         let (mut ready, mut counted) = (Lanes::NONE, Lanes::NONE);
@@ -92,12 +95,16 @@ impl<I: Io> Burst for BurstJob<'_, I> {
             let mut stage = SlowLookup::new(image, interface, storm, learn, egress, &ingress);
             let undecided = Lanes::select(count, |index| scratch.actions[index] == Action::FLOOD);
             let known = lookup::resolve_known(image, scratch, count, undecided - requests);
-            let known = stage.run(kernel, frames, scratch, undecided, known, requests);
+            let mut known = stage.run(kernel, frames, scratch, undecided, known, requests);
             io.stage_done(Stage::Lookup);
             let refused = stage.storm_dropped;
             if refused | policed.limited != Lanes::NONE {
                 counted = egress.count_storm_drops(frames, scratch, refused, &ingress);
                 if policed.limited != Lanes::NONE {
+                    if image.has_mlag_ports {
+                        known = known
+                            - mlag::merge_copies(image, frames, scratch, policed.limited, now);
+                    }
                     counted = counted | policed.egress(egress, image, frames, scratch, &ingress);
                 }
                 if counted == all {

@@ -21,6 +21,7 @@
 //!
 //! * [`capture`]: captures and mirrors, which see a burst before stage 1 and after stage 5;
 //! * [`police`]: rate limits, before stage 3 and after stage 4;
+//! * [`mlag`]: unicast from external VTEPs into an MLAG, after stage 4;
 //! * [`failover`]: copies and samples of frames during a switchover or after a takeover;
 //! * [`tso`]: a separate entry point for frames with a pending offload;
 //! * [`scratch`] and [`lanes`]: the per-burst columns that the stages share, and vector loops over them.
@@ -37,6 +38,7 @@ mod encap;
 mod failover;
 mod lanes;
 mod lookup;
+mod mlag;
 mod parse;
 mod payloads;
 mod police;
@@ -66,6 +68,7 @@ pub(crate) use decap::{
 pub(crate) use egress::{redirect_target, siblings};
 pub(crate) use encap::{Fragmenter, encap_for_peer, flow_of};
 pub(crate) use lookup::{Destination, Source, check_source, destination, lookup_request};
+pub(crate) use mlag::tunnel_to_df;
 pub(crate) use parse::{Admission, Control, Parsed, RxMeta, admit};
 pub(crate) use rewrite::{fits, rewrite};
 

@@ -17,7 +17,7 @@ use crate::policer::RateBucket;
 /// The result of ingress policing.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Policed {
-    /// The frames of learning domains that have a rate limit.
+    /// The frames that may still be refused after their lookup: by a rate limit, or [as copies](super::mlag).
     pub(super) limited: Lanes,
     /// The frames that exceed a limit. They are counted as dropped, and remain to be freed.
     pub(super) excess: Lanes,

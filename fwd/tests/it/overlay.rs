@@ -153,8 +153,10 @@ impl Pair {
 }
 
 /// Drop reasons with tests of their own. The oracle has no queues, buffers, LACP or blocked ports, and random frames rarely
-/// meet congestion or the fragment rate limit.
-const NOT_GENERATED: [DropReason; 14] = [
+/// meet congestion, a stale announcement, a second copy or the fragment rate limit.
+const NOT_GENERATED: [DropReason; 16] = [
+    DropReason::AnnouncementStale,
+    DropReason::Duplicate,
     DropReason::BpduRateLimit,
     DropReason::BufferChained,
     DropReason::FragmentLimit,

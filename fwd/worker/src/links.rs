@@ -3,38 +3,82 @@
 use bridge_model::types::InterfaceId;
 use rte_rs::{Device, LinkState};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 
-/// One link-up flag per interface. Links are down until a [`LinkMonitor`] sets them up.
+const UP: u8 = 1;
+const TRANSIT: u8 = 2;
+
+/// The flags of each interface's link. Links are down until a [`LinkMonitor`] sets them up.
+///
+/// A transit trunk also counts as down from the *transit deadline* on, which passes only in a stall. The switches may
+/// have opened a loop meanwhile, and a worker can resume before any thread that could stop it.
 #[derive(Clone, Debug)]
-pub struct Links(Arc<[AtomicBool]>);
+pub struct Links {
+    flags: Arc<[AtomicU8]>,
+    /// In ticks.
+    transit_deadline: Arc<AtomicU64>,
+}
 
 impl Links {
     /// Creates flags for interface numbers below `interfaces`.
     pub fn new(interfaces: usize) -> Self {
-        Self((0..interfaces).map(|_| AtomicBool::new(false)).collect())
+        let flags = (0..interfaces).map(|_| AtomicU8::new(0)).collect();
+        Self { flags, transit_deadline: Arc::new(u64::MAX.into()) }
     }
 
     /// Returns the number of interfaces.
     pub fn len(&self) -> usize {
-        self.0.len()
+        self.flags.len()
     }
 
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.flags.is_empty()
     }
 
     /// Whether the interface can send.
     #[inline]
     pub fn is_up(&self, interface: InterfaceId) -> bool {
-        self.0.get(interface.index()).is_some_and(|up| up.load(Ordering::Relaxed))
+        self.flags.get(interface.index()).is_some_and(|flags| {
+            let flags = flags.load(Ordering::Relaxed);
+            flags == UP || flags == UP | TRANSIT && !self.has_transit_stalled()
+        })
     }
 
-    /// Sets whether the interface can send.
+    /// Sets whether the interface has carrier.
     pub fn set(&self, interface: InterfaceId, up: bool) {
-        if let Some(flag) = self.0.get(interface.index()) {
-            flag.store(up, Ordering::Relaxed);
+        self.set_flag(interface, UP, up);
+    }
+
+    /// Sets whether the transit deadline applies to the interface.
+    pub fn set_transit(&self, interface: InterfaceId, is_transit: bool) {
+        self.set_flag(interface, TRANSIT, is_transit);
+    }
+
+    fn set_flag(&self, interface: InterfaceId, flag: u8, is_set: bool) {
+        let Some(flags) = self.flags.get(interface.index()) else { return };
+        if is_set {
+            flags.fetch_or(flag, Ordering::Relaxed);
+        } else {
+            flags.fetch_and(!flag, Ordering::Relaxed);
         }
+    }
+
+    /// Whether the transit deadline has passed.
+    #[cold]
+    pub fn has_transit_stalled(&self) -> bool {
+        rte_rs::ticks() >= self.transit_deadline.load(Ordering::Relaxed)
+    }
+
+    /// Moves the transit deadline to `until`, in ticks, unless it has passed.
+    pub fn extend_transit(&self, until: u64) {
+        if !self.has_transit_stalled() {
+            self.transit_deadline.store(until, Ordering::Relaxed);
+        }
+    }
+
+    /// Lifts a transit deadline that has passed.
+    pub fn resume_transit(&self) {
+        self.transit_deadline.store(u64::MAX, Ordering::Relaxed);
     }
 }
 

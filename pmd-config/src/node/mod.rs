@@ -67,6 +67,8 @@ pub struct NodeFile {
     pub memory: Memory,
     /// Minimum number of MACs that the MAC table can grow to hold.
     pub stations: u32,
+    /// Maximum number of announcements per second after a takeover.
+    pub announce_rate: u32,
     /// The site file.
     pub site: PathBuf,
     /// The directory for state that must survive a restart.
@@ -164,6 +166,8 @@ impl NodeFile {
     pub const MAX_BYTES: usize = 1024 << 10;
     /// Default capacity of the MAC table, which takes 256 MiB.
     pub const DEFAULT_FDB_CAPACITY: u32 = 25_000_000;
+    /// The highest `announce_rate`, which is also the default.
+    pub const MAX_ANNOUNCE_RATE: u32 = 10_000;
     /// Default path of the node file.
     pub const DEFAULT_PATH: &str = "/etc/sluice/sluice.toml";
     /// Default path of the site file.
@@ -217,6 +221,7 @@ fn read(source: &str, top: &Fields<'_, '_>) -> NodeFile {
     let idle_sleep = read_idle_sleep(top);
     let memory = read_memory(top);
     let stations = top.number("stations", 1..=1_000_000_000);
+    let announce_rate = top.number("announce_rate", 10..=NodeFile::MAX_ANNOUNCE_RATE);
     let path = |key, default: &str| {
         top.absolute_path(key, default).map_or_else(|| PathBuf::from(default), |at| at.value)
     };
@@ -244,6 +249,7 @@ fn read(source: &str, top: &Fields<'_, '_>) -> NodeFile {
         idle_sleep,
         memory,
         stations: stations.map_or(NodeFile::DEFAULT_FDB_CAPACITY, |at| at.value),
+        announce_rate: announce_rate.map_or(NodeFile::MAX_ANNOUNCE_RATE, |at| at.value),
         site,
         state,
         control_socket,

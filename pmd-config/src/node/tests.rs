@@ -45,6 +45,7 @@ fn empty_node_file_yields_defaults() {
         workers: None,
         idle_sleep: None,
         memory: Memory::Auto,
+        announce_rate: 10_000,
         stations: 25_000_000,
         site: "/etc/sluice/site.yaml".into(),
         state: "/var/lib/sluice".into(),
@@ -215,6 +216,11 @@ fn invalid_cores_setting_is_refused() {
 }
 
 #[test]
+fn announce_rate_is_read() {
+    assert_eq!(good("announce_rate = 500").announce_rate, 500);
+}
+
+#[test]
 fn idle_sleep_is_auto_or_short_duration() {
     assert_eq!(good("idle_sleep = 'Auto'").idle_sleep, None);
     assert_eq!(good("idle_sleep = '0.5 ms'").idle_sleep, Some(Duration::from_micros(500)));
@@ -295,7 +301,7 @@ fn unknown_key_is_rejected_with_suggestion() {
     refused(
         "eal_flags = \"-l 1\"",
         &[
-            "1:1 unknown key \"eal_flags\"; known here: allow, api, cluster, control, cores, evpn, idle_sleep, interfaces, memory, metrics, name, ovsdb, site, state, stations, workers",
+            "1:1 unknown key \"eal_flags\"; known here: allow, announce_rate, api, cluster, control, cores, evpn, idle_sleep, interfaces, memory, metrics, name, ovsdb, site, state, stations, workers",
         ],
     );
     refused(

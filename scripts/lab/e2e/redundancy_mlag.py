@@ -12,9 +12,10 @@ import types
 from .. import numbered
 from ..capture import Port
 from ..expectations import equals
-from ..foreign import OpenVswitch
+from ..foreign import KernelBridge, OpenVswitch
 from ..netns import PATIENCE, LabError, run as execute, wait_until
 from ..parts import IS_THOROUGH, Part, Weight
+from ..report import Report
 from ..tally import Place, Tally, Way
 from ..timers import LEASE_SECONDS
 from .pair import DOWN_ONE, GATEWAYS, UP_ONE, VID, Pair, site
@@ -136,10 +137,43 @@ def _recabled(report, bond):
     report.check("called back there, it stays out and says so", told == [True], bond.gateways[name].said("status"))
 
 
-def _redirected(report, bond):
+def _flooded(report: Report, bond: Bond, kernel: KernelBridge) -> None:
+    """A foreign endpoint floods to a silent server, and later knows it behind a gateway that leaves."""
+    server, sender = 202, 203  # stations
+    mac = numbered.address(server)
+    addresses = {name: bond.fabric.legs[name].address(4) for name in GATEWAYS}
+
+    def is_known() -> bool:
+        numbered.speak(bond.stations, "server", server, VID)
+        return all(bond.gateways[name].macs(mac=mac) for name in GATEWAYS) and mac in kernel.learned()
+
+    for address in addresses.values():
+        kernel.add_remote(address)
+    report.eventually("the gateways and a foreign endpoint know a server", is_known)
+    with contextlib.ExitStack() as stack:
+        far, near = (stack.enter_context(contextlib.closing(Port(*place)))
+                     for place in ((kernel.namespace, kernel.tunnel), (bond.stations, "server")))
+
+        def is_one_dropped() -> bool:
+            kernel.forget()
+            far.send(numbered.frame(sender, 0, None, server))
+            return any("duplicate" in bond.gateways[name].said("drops") for name in GATEWAYS)
+
+        report.eventually("the DF drops the second copy of unicast that the endpoint floods", is_one_dropped)
+        report.eventually("and the server gets the first",
+                          lambda: any(numbered.read(frame.raw) == (VID, sender, 0) for frame in near.recorder.since()))
+    # The first gateway has been drained before, so it is the backup and no VLAN moves.
+    name, other = GATEWAYS
+    execute("bridge", "-n", kernel.namespace, "fdb", "replace", mac, "dev", kernel.tunnel, "dst", addresses[name], "self", "dynamic")
+    undrain = bond.drain(name)
+    report.eventually(f"{name} is drained: the endpoint learns the silent server behind {other}",
+                      lambda: kernel.learned().get(mac), equals(addresses[other]))
+    undrain()
+    bond.settle()
+
+
+def _redirected(report, bond, kernel):
     """A foreign endpoint hears of no failure. It sends to one gateway, whatever happens."""
-    bond.streams = None
-    kernel = bond.foreign_endpoint()
     server, sender = 200, 201  # stations
     with contextlib.ExitStack() as stack:
         far, near = (stack.enter_context(contextlib.closing(Port(*place)))
@@ -182,6 +216,7 @@ def run(report):
         report.check("on each of them the trunk forwards, as a guest's port does",
                      all(bond.gateways[name].wait_link_up(2) for name in GATEWAYS),
                      [bond.gateways[name].cli("ports").stdout for name in GATEWAYS])
+        report.check("status warns of the switch's long LACP time-out", bond.gateways[GATEWAYS[0]].wait_reason("LAG_PARTNER_SLOW"))
         bond.watch()
         steady(report, bond)
         faults = {}
@@ -212,5 +247,8 @@ def run(report):
         whole(report, bond.streams)
         bond.streams.stop()
         _own_guest(report, bond)
-        _redirected(report, bond)
+        bond.streams = None
+        kernel = bond.foreign_endpoint()
+        _flooded(report, bond, kernel)
+        _redirected(report, bond, kernel)
         _without_others(report, bond)

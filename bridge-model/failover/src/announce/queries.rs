@@ -14,7 +14,6 @@ use bridge_model::types::{BridgePortId, Fid, MacAddr, Name};
 use wire::membership::proxy_queries;
 
 use super::{Site, hosts};
-use crate::Timing;
 use crate::gateway::Round;
 
 /// The number of bridge ports that completes a batch. It is small because the announcements of another takeover wait
@@ -24,8 +23,10 @@ const BATCH: usize = 50;
 const FRAMES_PER_PORT: u32 = 2;
 
 /// The learning domains whose multicast receivers are still to be queried.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Queries {
+    /// The time that one frame takes to send.
+    pace: Duration,
     /// Oldest first, each domain at most once.
     queue: VecDeque<Fid>,
     queued: BTreeSet<Fid>,
@@ -34,6 +35,10 @@ pub struct Queries {
 }
 
 impl Queries {
+    pub const fn new(pace: Duration) -> Self {
+        Self { pace, queue: VecDeque::new(), queued: BTreeSet::new(), busy_until: Duration::ZERO }
+    }
+
     /// Builds the queries of `host`. Each host has its own source MAC, so that a VTEP which learns it never sees it
     /// move.
     pub fn frames(host: &Name) -> Vec<Vec<u8>> {
@@ -53,10 +58,10 @@ impl Queries {
         }
     }
 
-    /// Lets `count` announcements go first. Queries would otherwise pile up behind them, and delay the next round.
-    pub fn yield_to(&mut self, now: Duration, count: usize) {
-        let count = u32::try_from(count).unwrap_or(u32::MAX);
-        self.busy_until = self.busy_until.max(now) + Timing::ANNOUNCEMENT_PACE * count;
+    /// Lets the announcements go first that will have been sent at `end`. Queries would otherwise pile up behind them,
+    /// and delay the next round.
+    pub fn yield_until(&mut self, end: Duration) {
+        self.busy_until = self.busy_until.max(end);
     }
 
     /// Returns the bridge ports to query now, at the pace of announcements. They are selected from the present `site`,
@@ -72,7 +77,7 @@ impl Queries {
             batch.extend(receivers(site, fid).into_iter().flatten().map(|port| (fid, port)));
         }
         let ports = u32::try_from(batch.len()).unwrap_or(u32::MAX);
-        self.busy_until = now + Timing::ANNOUNCEMENT_PACE * FRAMES_PER_PORT * ports;
+        self.busy_until = now + self.pace * FRAMES_PER_PORT * ports;
         batch
     }
 }
@@ -118,6 +123,8 @@ mod tests {
     use bridge_model::topology::Topology;
 
     use super::*;
+
+    const PACE: Duration = Duration::from_micros(100);
 
     /// Only gw-a has a trunk for VLAN 10, and only gw-b for VLAN 20.
     const SITE: &str = "
@@ -174,7 +181,7 @@ vlanLinks:
 
         /// Returns the sorted names of the ports that `round` queries.
         fn queried(&self, round: &Round) -> Vec<String> {
-            let mut queries = Queries::default();
+            let mut queries = Queries::new(PACE);
             queries.add(self.site(), round);
             let batch = queries.take_due(Duration::ZERO, self.site());
             let name = |(fid, id)| self.numbering.locate(fid, id).unwrap().port.to_string();
@@ -216,7 +223,7 @@ vlanLinks:
             .replace("[blue]", &format!("[blue{names}]"))
             .replace("5001}", &format!("5001}}{bridges}"));
         let compiled = Compiled::new(&[text, links].concat());
-        let (site, mut queries) = (compiled.site(), Queries::default());
+        let (site, mut queries) = (compiled.site(), Queries::new(PACE));
         queries.add(site, &compiled.round());
         queries.add(site, &compiled.round());
 
@@ -229,8 +236,8 @@ vlanLinks:
     #[test]
     fn queries_wait_until_the_announcements_are_sent() {
         let compiled = Compiled::new(SITE);
-        let (site, mut queries) = (compiled.site(), Queries::default());
-        queries.yield_to(Duration::ZERO, 10_000);
+        let (site, mut queries) = (compiled.site(), Queries::new(PACE));
+        queries.yield_until(Duration::from_secs(1));
         queries.add(site, &compiled.round());
         let times = [Duration::from_millis(999), Duration::from_secs(1)];
         assert_eq!(times.map(|now| queries.take_due(now, site).len()), [0, 4]);

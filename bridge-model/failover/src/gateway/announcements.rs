@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use super::{Action, Gateway, Host};
-use crate::{Timing, Vids, vids};
+use crate::{Vids, vids};
 
 /// One round of announcements.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -151,9 +151,9 @@ impl Gateway {
         }
     }
 
-    pub(super) fn allow_for_sending(&mut self, frames: usize) {
+    pub(super) fn allow_for_sending(&mut self, time: Duration) {
         if let Some(watch) = &mut self.watch {
-            watch.due += Timing::ANNOUNCEMENT_PACE * u32::try_from(frames).unwrap_or(u32::MAX);
+            watch.due += time;
         }
     }
 }

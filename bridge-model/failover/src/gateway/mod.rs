@@ -91,8 +91,8 @@ pub enum Event<'a> {
     TrunkFaults(Faults),
     /// The control thread checks whether announcements are due.
     Announce,
-    /// The last announcement round sent this many frames.
-    Announced(usize),
+    /// The last announcement round takes this long to send.
+    Announced(Duration),
     /// The switchover relay has received these frames and has not forwarded them.
     NotForwarded(Vec<Unforwarded>),
     /// The claims thread polls with the claims that it has received: on every arrival, and when a poll [is
@@ -320,7 +320,7 @@ impl Gateway {
                 self.claims.invalidate();
             }
             Event::Announce => self.announce(now),
-            Event::Announced(frames) => self.allow_for_sending(frames),
+            Event::Announced(time) => self.allow_for_sending(time),
             Event::NotForwarded(frames) => self.send_digests(&frames),
             Event::Claims(received) => self.poll_claims(now, received),
             Event::Set(setting) => self.claims.set(now, setting),

@@ -24,7 +24,7 @@ use crate::process::{Io, Output, Task};
 use crate::site::{self, EXTERNAL, INTERFACES, TRUNK, UNDERLAY, VOTERS};
 use crate::support::MS;
 use crate::traffic::{self, BROADCAST, Frame};
-use crate::workers::{Image, Ingress, Workers};
+use crate::workers::{Image, Ingress, Mark, Workers};
 use crate::world::Surroundings;
 
 #[derive(Debug)]
@@ -538,12 +538,16 @@ impl DataPlane {
                 self.workers.reached.remove(&(fid, mac));
             }
             let frame = Frame { vlan, source: mac, destination: BROADCAST, number: 0 };
+            let mark = Mark {
+                is_redirected: matches!(audience, Audience::Gateways(_)),
+                ..Mark::default()
+            };
             for to in ports {
-                self.workers.inject(io, fid, *to, frame);
+                self.workers.inject(io, fid, *to, mark, frame);
             }
             frames += ports.len();
         }
-        self.handle(io, Event::Announced(frames));
+        self.handle(io, Event::Announced(Duration::from_micros(100 * frames as u64)));
     }
 }
 

@@ -118,7 +118,15 @@ impl Workers {
     pub(crate) fn receive(&mut self, io: &mut Io<'_>, ingress: Ingress, frame: Frame) {
         let image = Rc::clone(&self.images[io.random.pick(&[0, 1])]);
         let Some(inside) = self.classify(io, &image, ingress, frame) else { return };
-        if !inside.mark.is_redirected {
+        let is_tentative =
+            inside.mark.is_redirected && !inside.mark.is_flooded && frame.destination == BROADCAST;
+        let is_elsewhere = |at: &BridgePortId| {
+            *at != inside.from && image.route(inside.fid, *at) != BridgePortRoute::Retired
+        };
+        if is_tentative && self.macs.get(&(inside.fid, frame.source)).is_some_and(is_elsewhere) {
+            return;
+        }
+        if is_tentative || !inside.mark.is_redirected {
             self.macs.insert((inside.fid, frame.source), inside.from);
         }
         self.forward(io, inside);
@@ -265,8 +273,15 @@ impl Workers {
     }
 
     /// Sends a frame of the control plane to one bridge port.
-    pub(crate) fn inject(&self, io: &mut Io<'_>, fid: Fid, to: BridgePortId, frame: Frame) {
-        let (image, mark) = (&*self.images[0], Mark::default());
+    pub(crate) fn inject(
+        &self,
+        io: &mut Io<'_>,
+        fid: Fid,
+        to: BridgePortId,
+        mark: Mark,
+        frame: Frame,
+    ) {
+        let image = &*self.images[0];
         self.send(
             io,
             Inside { image, frame, fid, from: BridgePortId(0), by_tunnel: None, mark },

@@ -50,6 +50,8 @@ pub(super) struct Member {
     has_worked: bool,
     /// Until when the port still collects frames after it has signalled the partner that it is leaving.
     lingers_until: Option<Duration>,
+    /// See [`MemberView::needs_bounce`](super::MemberView::needs_bounce).
+    pub(super) needs_bounce: bool,
     pub(super) counters: Counters,
 }
 
@@ -74,6 +76,7 @@ impl Member {
             data: Data::Closed,
             has_worked: false,
             lingers_until: None,
+            needs_bounce: false,
             counters: Counters::default(),
         }
     }
@@ -109,7 +112,7 @@ impl Member {
         if self.link == link {
             return;
         }
-        self.link = link;
+        (self.link, self.needs_bounce) = (link, false);
         match link {
             Link::Up => self.receiver.link_up(now),
             Link::Down => {
@@ -136,7 +139,7 @@ impl Member {
             self.own_heard = Some(now + HEARD_FOR);
             return false;
         }
-        self.own_heard = None;
+        (self.own_heard, self.needs_bounce) = (None, false);
         let actor = self.actor();
         if self.receiver.record(now, pdu, &actor, self.rate) == Identity::Other {
             self.detach(now);
@@ -167,7 +170,13 @@ impl Member {
         self.unwanted_heard.take_if(|until| *until <= now);
         if self.receiver.deadline.is_some_and(|deadline| deadline <= now) {
             match self.receiver.state {
-                ReceiveState::Current => self.counters.expired += 1,
+                ReceiveState::Current => {
+                    self.counters.expired += 1;
+                    let partner = self.receiver.partner.state;
+                    self.needs_bounce = self.rate == Rate::Fast
+                        && partner.has(State::DISTRIBUTING)
+                        && !partner.has(State::TIMEOUT);
+                }
                 _ => self.counters.defaulted += 1,
             }
             self.receiver.handle_timeout(now);

@@ -324,6 +324,7 @@ fn member_view(member: &Member) -> MemberView {
         actor: member.actor(),
         partner: member.receiver.has_partner().then_some(partner),
         hears_unwanted_lacp: member.hears_unwanted_lacp(),
+        needs_bounce: member.needs_bounce,
         actor_churn,
         partner_churn,
         counters: member.counters,

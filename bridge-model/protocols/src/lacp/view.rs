@@ -5,7 +5,7 @@ use std::fmt;
 use bridge_model::election;
 use bridge_model::lacp::{Mode, SharedLag};
 use bridge_model::types::{InterfaceId, Name};
-use wire::lacpdu::{Participant, System};
+use wire::lacpdu::{Participant, State, System};
 
 use super::mux::MuxState;
 use super::receive::ReceiveState;
@@ -183,12 +183,23 @@ pub struct MemberView {
     pub partner: Option<Participant>,
     /// The LAG is static, and the other end has sent an LACPDU lately.
     pub hears_unwanted_lacp: bool,
+    /// The partner fell silent while it was distributing, and has the long timeout. If it does not hear this port
+    /// either, it sends into the link for 90 s, unless the link loses carrier.
+    pub needs_bounce: bool,
     /// The churn state of this port (the actor).
     pub actor_churn: ChurnView,
     /// The churn state of the partner port.
     pub partner_churn: ChurnView,
     /// The member's LACP counters.
     pub counters: Counters,
+}
+
+impl MemberView {
+    /// Whether the member is in use, and its partner would notice its silence only after the long timeout.
+    pub fn has_slow_partner(&self) -> bool {
+        self.data == Data::Open
+            && self.partner.is_some_and(|partner| !partner.state.has(State::TIMEOUT))
+    }
 }
 
 /// The status of a LAG on this host.

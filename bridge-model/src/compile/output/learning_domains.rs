@@ -43,6 +43,9 @@ pub struct FidTable {
     pub standby: Vec<Standby>,
     /// The bridge ports that have a rate limit.
     pub rate_limits: Vec<RateLimitTable>,
+    /// The bridge ports on MLAGs, if an external VTEP of the bridge floods unicast by sending each host a copy that
+    /// looks like known unicast. Each has the tunnel to its DF, if that is another host.
+    pub mlag_ports: Vec<(BridgePortId, Option<BridgePortId>)>,
 }
 
 /// The rate limit of a bridge port. It applies to frames that arrive or leave by a local port and not by a tunnel, so a

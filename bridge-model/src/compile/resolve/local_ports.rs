@@ -274,7 +274,16 @@ impl<'a> Local<'a> {
     pub(crate) fn is_single_bridge_port(&self, key: &LinkKey) -> bool {
         let gateway = self.topology.gateway_bridges.get(&key.gateway_bridge);
         gateway.is_some_and(GatewayBridge::has_segments)
-            || self.df_roles.is_granted(&key.gateway_bridge) && !self.forwards(key)
+            || !self.forwards(key)
+                && (self.df_roles.is_granted(&key.gateway_bridge) || !self.has_static_macs(key))
+    }
+
+    /// Whether a link's bridge has static MACs on the trunks of its gateway bridge. Without leases these stay behind the
+    /// DF's tunnel: a DF of release 0.3 does not mark their frames, which would count as static MAC violations.
+    fn has_static_macs(&self, key: &LinkKey) -> bool {
+        let bridge = self.topology.vlan_links.get(key).map(|link| &link.bridge);
+        let mut trunks = self.index.trunks_of_gateway(&key.gateway_bridge);
+        trunks.any(|trunk| self.index.statics_of_port(trunk).any(|one| Some(&one.bridge) == bridge))
     }
 
     /// The ID that marks a VLAN link's segment in tunnels.

@@ -3,25 +3,76 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
-use bridge_model::types::{Fid, MacAddr};
-use failover::Timing;
-use failover::announce::{Audience, Plan, Queries, Site};
+use bridge_model::compile::BridgePortRoute;
+use bridge_model::types::{BridgePortId, Fid, IndividualMac, MacAddr};
+use failover::announce::{Audience, Backlog, Plan, Queries, Site};
 use failover::gateway::Round;
+use failover::{Timing, Vids};
 use fwd::mac::EntryView;
-use fwd::{LiveState, TakeoverMonitor};
+use fwd::{Learner, LiveState, TakeoverMonitor};
 use parking_lot::Mutex;
+use wire::tunnel::Mark;
 
 use crate::drivers::failover::LeaseKeeper;
 use crate::drivers::protocols::{Announcement, Content, ProtocolHandle};
 use crate::state::takeovers::Outcome;
 use crate::state::{Shared, SiteView};
 
+/// A RARP frame to send.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Rarp {
+    fid: Fid,
+    mac: IndividualMac,
+    /// Where the MAC table has the MAC; `None` for a recent MAC.
+    from: Option<BridgePortId>,
+    to: BridgePortId,
+    is_for_trunk: bool,
+    is_tentative: bool,
+}
+
+impl Rarp {
+    fn all(
+        fid: Fid,
+        mac: IndividualMac,
+        from: Option<BridgePortId>,
+        audience: Audience<'_>,
+    ) -> impl Iterator<Item = Self> {
+        let is_for_trunk = matches!(audience, Audience::Fabric(_));
+        let is_tentative = matches!(audience, Audience::Gateways(_));
+        audience.ports().iter().map(move |&to| Self {
+            fid,
+            mac,
+            from,
+            to,
+            is_for_trunk,
+            is_tentative,
+        })
+    }
+
+    /// Whether a frame that has waited still tells the truth: neither its MAC nor its VLAN has moved.
+    fn is_current(&self, site: &SiteView, learner: &Learner) -> bool {
+        let own_port = if self.is_for_trunk { Some(self.to) } else { self.from };
+        let is_local = |id| matches!(site.route(self.fid, id), Some(BridgePortRoute::Port { .. }));
+        own_port.is_none_or(is_local)
+            && learner
+                .get(self.fid, self.mac)
+                .is_none_or(|entry| Some(entry.bridge_port) == self.from)
+    }
+
+    fn announcement(self) -> Announcement {
+        let mark = if self.is_tentative { Mark::TENTATIVE } else { Mark::NONE };
+        (self.fid, self.to, Content::Rarp(self.mac.get(), mark))
+    }
+}
+
 pub(super) struct Announcer {
     shared: Arc<Shared>,
-    live: Arc<LiveState>,
+    pub(super) live: Arc<LiveState>,
     /// MACs announced to the physical network since the takeover monitor started.
     announced: Mutex<BTreeMap<Fid, BTreeSet<u64>>>,
+    backlog: Mutex<Backlog<Rarp>>,
     queries: Mutex<Queries>,
     send: Box<dyn Fn(Vec<Announcement>) + Send + Sync>,
 }
@@ -29,17 +80,23 @@ pub(super) struct Announcer {
 impl Announcer {
     pub(super) fn new(shared: Arc<Shared>, protocol: &ProtocolHandle) -> Self {
         let live = Arc::clone(shared.learning.lock().learner.live());
-        let (announced, queries) = (Mutex::default(), Mutex::default());
-        Self { shared, live, announced, queries, send: Box::new(protocol.announcer()) }
+        Self {
+            shared,
+            live,
+            announced: Mutex::default(),
+            backlog: Backlog::new(protocol.announcement_pace).into(),
+            queries: Queries::new(protocol.announcement_pace).into(),
+            send: Box::new(protocol.announcer()),
+        }
     }
 
     pub(super) fn start_monitor(&self, keeper: &LeaseKeeper) {
         self.live.takeover_monitor().begin(keeper.ticks(Timing::DUPLICATE_WINDOW));
     }
 
-    /// Sends one round of RARP announcements, and returns the number of frames sent. The round's multicast queries are
+    /// Sends one round of RARP announcements, and returns the time that it will take. The round's multicast queries are
     /// left to [`Self::send_queries`], so that they delay no MAC.
-    pub(super) fn announce(&self, round: &Round) -> usize {
+    pub(super) fn announce(&self, round: &Round) -> Duration {
         let site = self.shared.site();
         let plan = Plan::new(compiled(&site), round);
         let mut frames = Vec::new();
@@ -49,13 +106,40 @@ impl Announcer {
         if plan.has_lost() {
             self.add(&mut frames, round, |entry| plan.for_lost(entry.fid, entry.bridge_port));
         }
-        let count = frames.len();
-        (self.send)(frames);
-        let count = count + self.announce_recent(&plan);
-        let mut queries = self.queries.lock();
-        queries.yield_to(self.shared.now(), count);
-        queries.add(compiled(&site), round);
-        count
+        self.queue(frames);
+        self.queue(self.recent(&plan));
+        self.queries.lock().add(compiled(&site), round);
+        self.backlog.lock().time_left(self.shared.now())
+    }
+
+    /// Announces the physical network's MACs in `vids` to external VTEPs, and nothing to the switch.
+    pub(super) fn announce_to_vteps(&self, vids: Vids) {
+        let (site, round) = (self.shared.site(), Round { gained: vids, ..Round::default() });
+        let (plan, mut frames) = (Plan::new(compiled(&site), &round), Vec::new());
+        self.add(&mut frames, &round, |entry| {
+            plan.for_gained(entry.fid, entry.bridge_port)
+                .filter(|to| matches!(to, Audience::Tunnels(_)))
+        });
+        frames.extend(self.recent(&plan).into_iter().filter(|frame| !frame.is_for_trunk));
+        self.queue(frames);
+    }
+
+    fn queue(&self, frames: Vec<Rarp>) {
+        let (now, mut backlog) = (self.shared.now(), self.backlog.lock());
+        (self.send)(backlog.add(now, frames).into_iter().map(Rarp::announcement).collect());
+        self.queries.lock().yield_until(now + backlog.time_left(now));
+    }
+
+    /// Sends the RARP frames that have waited for their turn.
+    pub(super) fn send_backlog(&self) {
+        let mut due = self.backlog.lock().take_due(self.shared.now());
+        if due.is_empty() {
+            return;
+        }
+        let (site, learning) = (self.shared.site(), self.shared.learning.lock());
+        due.retain(|frame| frame.is_current(&site, &learning.learner));
+        drop(learning);
+        (self.send)(due.into_iter().map(Rarp::announcement).collect());
     }
 
     /// Sends the multicast queries that are due.
@@ -73,9 +157,9 @@ impl Announcer {
         (self.send)(frames);
     }
 
-    /// Announces the recently seen MACs that are not in the MAC table. Their end hosts may be gone, so takeover records
+    /// Returns the frames for the recent MACs that are not in the MAC table. Their end hosts may be gone, so takeover records
     /// do not count them.
-    fn announce_recent(&self, plan: &Plan<'_>) -> usize {
+    fn recent(&self, plan: &Plan<'_>) -> Vec<Rarp> {
         let recent = Arc::clone(&self.shared.recent_macs.lock());
         let wanted =
             recent.entries().iter().filter_map(|one| Some((one.mac, plan.for_recent(one)?)));
@@ -83,18 +167,12 @@ impl Announcer {
         let learning = self.shared.learning.lock();
         wanted.retain(|(mac, (fid, _))| learning.learner.get(*fid, *mac).is_none());
         drop(learning);
-        let mut frames = Vec::new();
-        for (mac, (fid, Audience::Fabric(ports) | Audience::Tunnels(ports))) in wanted {
-            frames.extend(ports.iter().map(|port| (fid, *port, Content::Rarp(mac.get()))));
-        }
-        let count = frames.len();
-        (self.send)(frames);
-        count
+        wanted.into_iter().flat_map(|(mac, (fid, to))| Rarp::all(fid, mac, None, to)).collect()
     }
 
     fn add<'a>(
         &self,
-        frames: &mut Vec<Announcement>,
+        frames: &mut Vec<Rarp>,
         round: &Round,
         audience: impl Fn(&EntryView) -> Option<Audience<'a>>,
     ) {
@@ -108,15 +186,16 @@ impl Announcer {
         for entry @ EntryView { fid, mac, .. } in entries {
             let Some(audience) = audience(&entry) else { continue };
             let is_reached = round.number > 0 && monitor.is_reached(fid, mac);
-            let Some(ports) = audience.in_round(round, is_reached) else {
+            if audience.in_round(round, is_reached).is_none() {
                 continue;
-            };
+            }
             if matches!(audience, Audience::Fabric(_)) && !is_reached {
                 monitor.watch_mac(fid, mac);
                 announced.entry(fid).or_default().insert(mac);
             }
-            let mac = MacAddr::from_u64(mac);
-            frames.extend(ports.iter().map(|port| (fid, *port, Content::Rarp(mac))));
+            if let Ok(mac) = MacAddr::from_u64(mac).try_into() {
+                frames.extend(Rarp::all(fid, mac, Some(entry.bridge_port), audience));
+            }
         }
     }
 
@@ -165,8 +244,6 @@ fn most_recently_active(entries: impl Iterator<Item = EntryView>) -> Vec<EntryVi
 
 #[cfg(test)]
 mod tests {
-    use bridge_model::types::BridgePortId;
-
     use super::*;
 
     #[test]

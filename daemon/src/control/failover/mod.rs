@@ -1,6 +1,7 @@
 //! The control thread's side of fail-over: executes the actions of [`failover::gateway::Gateway`].
 
 mod announcements;
+mod mlag;
 mod takeover;
 
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use std::thread::JoinHandle;
 use bridge_model::compile::Leases;
 use bridge_model::topology::{Kind, VlanSet};
 use bridge_model::types::Name;
-use failover::announce::{TrunkMoves, TrunkVids, vids_of_peer};
+use failover::announce::{MlagSiblings, TrunkMoves, TrunkVids, vids_of_peer};
 use failover::gateway::{self, Action, Change, Event, Gateway, Host};
 use fwd_worker::WorkerHandle;
 
@@ -34,6 +35,7 @@ pub(super) struct FailoverDriver {
     takeover: Option<JoinHandle<()>>,
     claims: Option<ClaimsThread>,
     trunk_moves: TrunkMoves,
+    mlag_siblings: MlagSiblings,
 }
 
 impl FailoverDriver {
@@ -61,6 +63,7 @@ impl FailoverDriver {
             takeover,
             claims,
             trunk_moves: TrunkMoves::default(),
+            mlag_siblings: MlagSiblings::default(),
         })
     }
 
@@ -131,6 +134,8 @@ impl Control {
 
     pub(super) fn follow_announcements(&mut self) {
         self.execute(self.failover.keeper.handle(Event::Announce));
+        self.follow_mlag_siblings();
+        self.failover.common.announcer.send_backlog();
         self.failover.common.announcer.send_queries();
     }
 

@@ -34,7 +34,7 @@ impl Channel {
     }
 
     pub(super) fn send_line(&self, line: &str) -> io::Result<()> {
-        Ok(self.send(line, &[])?)
+        self.send(line, &[]).map_err(explain)
     }
 
     /// Sends the watchdog duplicates of this process's Unix socket connections at `paths`. DPDK does not expose their
@@ -52,18 +52,26 @@ impl Channel {
         match self.send(CONNECTIONS, &[ControlMessage::ScmRights(&connections)]) {
             // A connection was closed meanwhile. Its link goes down, which triggers another rescan.
             Err(Errno::EBADF) => Ok(()),
-            sent => Ok(sent?),
+            sent => sent.map_err(explain),
         }
     }
 
     fn send(&self, line: &str, control: &[ControlMessage<'_>]) -> nix::Result<()> {
         let (socket, line) = (self.0.as_raw_fd(), [IoSlice::new(line.as_bytes())]);
+        let flags = MsgFlags::MSG_NOSIGNAL | MsgFlags::MSG_DONTWAIT;
         loop {
-            match sendmsg::<()>(socket, &line, control, MsgFlags::MSG_NOSIGNAL, None) {
+            match sendmsg::<()>(socket, &line, control, flags, None) {
                 Err(Errno::EINTR) => {}
                 sent => return sent.map(drop),
             }
         }
+    }
+}
+
+fn explain(error: Errno) -> io::Error {
+    match error {
+        Errno::EAGAIN => io::Error::other("it is stuck, and reads no message"),
+        error => error.into(),
     }
 }
 

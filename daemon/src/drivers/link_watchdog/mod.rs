@@ -185,11 +185,17 @@ impl LinkWatchdog {
         Ok(Self { process, channel: Some(channel), stop: Arc::default(), thread: None })
     }
 
-    /// Starts the thread that sends heartbeats and this host's trunk links to the watchdog.
+    /// Starts the thread that sends heartbeats and this host's trunk links to the watchdog. It also extends the transit
+    /// deadline of `links` while all workers run.
     ///
     /// # Errors
     /// A thread cannot be spawned.
-    pub fn follow(&mut self, shared: Arc<Shared>, leases: Arc<LeaseKeeper>) -> std::io::Result<()> {
+    pub fn follow(
+        &mut self,
+        shared: Arc<Shared>,
+        leases: Arc<LeaseKeeper>,
+        links: fwd_worker::Links,
+    ) -> std::io::Result<()> {
         let Some(channel) = self.channel.take() else { return Ok(()) };
         // Move the watchdog off the workers' CPUs. It started before CPUs were assigned, and would otherwise interrupt
         // a worker at every heartbeat.
@@ -203,7 +209,7 @@ impl LinkWatchdog {
         let mut nics = NicLinks::start(move |nic, link| set_nic(&of_nics, nic, link))?;
         let thread = std::thread::Builder::new().name("sluice-beat".to_owned());
         let thread = thread.spawn(move || {
-            send_heartbeats(&shared, &leases, &stopped, &channel, &mut nics);
+            send_heartbeats(&shared, &leases, &links, &stopped, &channel, &mut nics);
             nics.stop();
         })?;
         self.thread = Some(thread);
@@ -221,7 +227,17 @@ impl Drop for LinkWatchdog {
         }
         // If the thread never started, no link is watched yet, so closing the channel is harmless.
         drop(self.channel.take());
-        let _ = self.process.wait();
+        let mut waited = Duration::ZERO;
+        while matches!(self.process.try_wait(), Ok(None)) {
+            if waited >= Timing::WATCHDOG_SILENT {
+                // If it resumed later, it could take down the links of the next daemon.
+                tracing::warn!("the link watchdog is stuck: killing it");
+                let _ = self.process.kill();
+                return;
+            }
+            std::thread::sleep(POLL);
+            waited += POLL;
+        }
     }
 }
 
@@ -256,6 +272,7 @@ fn set_nic(shared: &Shared, nic: u32, link: Link) {
 fn send_heartbeats(
     shared: &Shared,
     leases: &LeaseKeeper,
+    links: &fwd_worker::Links,
     stop: &AtomicBool,
     channel: &Channel,
     nic_links: &mut NicLinks,
@@ -274,7 +291,9 @@ fn send_heartbeats(
         if connected != were_connected || now >= scanned + RESCAN_INTERVAL && !connected.is_empty()
         {
             sent = channel.send_connections(&connected);
-            (were_connected, scanned) = (connected, now);
+            if sent.is_ok() {
+                (were_connected, scanned) = (connected, now);
+            }
         }
         for (detector, worker) in detectors.iter_mut().zip(&shared.workers) {
             let timeout = if worker.is_dedicated {
@@ -286,7 +305,17 @@ fn send_heartbeats(
             watched.down.extend(watched.links_to_drop(silence, timeout));
             nics.down.extend(nics.links_to_drop(silence, timeout));
         }
+        if links.has_transit_stalled() {
+            // Carrier must not return while no BPDU passes, or the switch ports would open.
+            watched.down.extend(&watched.transit);
+            nics.down.extend(&nics.transit);
+        }
         nic_links.hold_down(nics.down);
+        // A worker that has not begun to run reports 0.
+        let oldest = detectors.iter().map(|detector| detector.last_iteration).min();
+        if let Some(oldest) = oldest.filter(|ticks| *ticks != 0) {
+            links.extend_transit(oldest + leases.ticks(Timing::WATCHDOG_TRANSIT + watched.slack));
+        }
         let error = channel.send_line(&watched.line()).and(sent).err();
         if was_unreachable != error.is_some() {
             was_unreachable = error.is_some();
@@ -308,7 +337,7 @@ fn send_heartbeats(
             slept = watched.interval;
         }
     }
-    // This fails only if the watchdog is already gone.
+    // This fails only if the watchdog is gone or stuck.
     let _ = channel.send_line(SHUTDOWN);
 }
 
@@ -357,13 +386,12 @@ pub fn watch() {
             }
             Received::Timeout => {
                 silence += wait;
-                match ProcessState::of(daemon) {
+                let timeout = match ProcessState::of(daemon) {
                     ProcessState::Exiting => break,
-                    ProcessState::Stopped => {
-                        watched.links_to_drop(silence, Timing::WATCHDOG_STOPPED)
-                    }
-                    ProcessState::Other => watched.links_to_drop(silence, Timing::WATCHDOG_SILENT),
-                }
+                    ProcessState::Stopped => Timing::WATCHDOG_STOPPED,
+                    ProcessState::Other => Timing::WATCHDOG_SILENT,
+                };
+                &watched.down | &watched.links_to_drop(silence, timeout)
             }
             Received::Closed => break,
         };

@@ -44,6 +44,7 @@ use protocols::lacp::{Hold, WhyNot};
 use protocols::suppression::{Domains, Seeds};
 use rtrb::Consumer;
 use wire::bfd::{Diagnostic, Trailer};
+use wire::tunnel::Mark;
 
 use crate::drivers::failover::LeaseKeeper;
 use crate::state::clock::Clock;
@@ -137,8 +138,8 @@ pub type Announcement = (Fid, BridgePortId, Content);
 /// The frame of an [`Announcement`].
 #[derive(Clone, Debug)]
 pub enum Content {
-    /// A RARP frame from this MAC.
-    Rarp(MacAddr),
+    /// A RARP frame from this MAC, with the mark that another host gets.
+    Rarp(MacAddr, Mark),
     /// An IGMP or MLD query. Other hosts do not learn its source.
     Query(Arc<[u8]>),
 }
@@ -244,6 +245,8 @@ pub struct Parts {
     pub rings: Vec<Consumer<ProtocolFrame>>,
     /// Transmit handle of each worker.
     pub originators: Vec<Originator>,
+    /// The time between two announcements.
+    pub announcement_pace: Duration,
     /// The site in force.
     pub facts: Facts,
     /// The fail-over state, through which switchover messages are exchanged with other hosts.
@@ -275,6 +278,8 @@ impl Orders {
 pub struct ProtocolHandle {
     orders: Arc<Orders>,
     reports: mpsc::Receiver<Report>,
+    /// The time between two announcements.
+    pub announcement_pace: Duration,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -284,12 +289,13 @@ pub struct ProtocolHandle {
 /// The thread cannot be spawned.
 pub fn spawn(parts: Parts) -> std::io::Result<ProtocolHandle> {
     let inbox = Arc::new(Inbox::default());
+    let announcement_pace = parts.announcement_pace;
     let given = Arc::clone(&inbox);
     let (reported, reports) = mpsc::channel();
     let thread = std::thread::Builder::new().name("sluice-proto".to_owned());
     let thread = thread.spawn(move || Thread::new(parts, given, reported).run())?;
     let orders = Arc::new(Orders { inbox, thread: thread.thread().clone() });
-    Ok(ProtocolHandle { orders, reports, thread: Some(thread) })
+    Ok(ProtocolHandle { orders, reports, announcement_pace, thread: Some(thread) })
 }
 
 impl ProtocolHandle {

@@ -80,6 +80,7 @@ impl Thread {
             live,
             rings,
             originators,
+            announcement_pace,
             facts,
             leases,
             board,
@@ -95,7 +96,7 @@ impl Thread {
             links,
             live,
             rings,
-            transmitter: Transmitter::new(originators),
+            transmitter: Transmitter::new(originators, announcement_pace),
             orders,
             reports,
             board,
@@ -129,7 +130,7 @@ impl Thread {
             self.exchange_digests(self.clock.now());
             self.send_messages();
             self.send_pings();
-            self.transmitter.announce();
+            self.transmitter.announce(self.clock.now());
             self.suppression.serve(self.clock.now());
             self.follow_time();
             self.sleep(load);

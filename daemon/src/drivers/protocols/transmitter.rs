@@ -1,6 +1,7 @@
 //! Sends the frames that the protocol thread originates, through the workers, and counts them.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use bridge_model::types::InterfaceId;
 use fwd::counters::PortSlot;
@@ -8,24 +9,33 @@ use fwd_worker::{OriginateError, Originator};
 use wire::rarp;
 use wire::tunnel::Mark;
 
+use super::pacing::SLEEP;
 use super::{Announcement, Content};
-
-/// Maximum announcements per iteration, which gives about ten thousand a second.
-const ANNOUNCE_BATCH: usize = 16;
 
 pub(super) struct Transmitter {
     /// Transmit handle of each worker.
     pub(super) originators: Vec<Originator>,
     /// Announcements waiting to be sent.
     pub(super) announcements: VecDeque<Announcement>,
+    /// The time between two announcements.
+    pace: Duration,
+    /// When the next announcement may be sent.
+    due: Duration,
     pub(super) sent: u64,
     /// Number of frames that no worker accepted.
     pub(super) lost: u64,
 }
 
 impl Transmitter {
-    pub(super) fn new(originators: Vec<Originator>) -> Self {
-        Self { originators, announcements: VecDeque::new(), sent: 0, lost: 0 }
+    pub(super) fn new(originators: Vec<Originator>, pace: Duration) -> Self {
+        Self {
+            originators,
+            announcements: VecDeque::new(),
+            pace,
+            due: Duration::ZERO,
+            sent: 0,
+            lost: 0,
+        }
     }
 
     /// Sends a frame unchanged. Frames of one `flow` use the same worker, and so stay in order.
@@ -44,14 +54,16 @@ impl Transmitter {
         sent
     }
 
-    /// Sends the next batch of announcements.
-    pub(super) fn announce(&mut self) {
-        for _ in 0..ANNOUNCE_BATCH {
+    /// Sends the announcements that are due.
+    pub(super) fn announce(&mut self, now: Duration) {
+        // Make up for the thread's sleep, but not for a pause: storm control would see a burst.
+        self.due = self.due.max(now.saturating_sub(2 * SLEEP));
+        while self.due <= now {
             let Some((fid, bridge_port, content)) = self.announcements.pop_front() else { return };
             let originator = self.originators.first_mut();
             let result = originator.map(|originator| match &content {
-                Content::Rarp(mac) => {
-                    originator.inject(fid, bridge_port, &rarp::announcement(*mac))
+                Content::Rarp(mac, mark) => {
+                    originator.inject_marked(fid, bridge_port, *mark, &rarp::announcement(*mac))
                 }
                 Content::Query(frame) => {
                     originator.inject_marked(fid, bridge_port, Mark::REDIRECTED.flooded(), frame)
@@ -61,6 +73,7 @@ impl Transmitter {
                 // The worker's ring is full, as is common just after a takeover. Retry in the next iteration.
                 return self.announcements.push_front((fid, bridge_port, content));
             }
+            self.due += self.pace;
             self.count_sent(matches!(result, Some(Ok(()))));
         }
     }
@@ -70,6 +83,29 @@ impl Transmitter {
             self.sent += 1;
         } else {
             self.lost += 1;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bridge_model::types::{BridgePortId, Fid, MacAddr};
+
+    use super::*;
+
+    #[test]
+    fn announcements_keep_their_rate_however_often_the_thread_runs() {
+        let second = Duration::from_secs(1);
+        for (rate, iterations, sent) in
+            [(100, 20_000, 101), (100, 1000, 101), (10_000, 1000, 10_011)]
+        {
+            let mut transmitter = Transmitter::new(Vec::new(), second / rate);
+            let frame = (Fid(1), BridgePortId(1), Content::Rarp(MacAddr::ZERO, Mark::NONE));
+            transmitter.announcements.resize(20_000, frame);
+            for iteration in 0..iterations {
+                transmitter.announce(60 * second + second / iterations * iteration);
+            }
+            assert_eq!(20_000 - transmitter.announcements.len(), sent, "{rate} a second");
         }
     }
 }

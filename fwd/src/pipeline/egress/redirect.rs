@@ -60,7 +60,12 @@ pub(crate) fn siblings<'i>(
 impl Parsed {
     /// Whether another host redirected the frame, so that its source must not be learned.
     pub(crate) fn is_redirected(&self) -> bool {
-        self.class.mark.is_redirected()
+        self.class.mark.is_redirected() && !self.is_tentative()
+    }
+
+    /// Whether the frame is a [tentative](Mark::TENTATIVE) announcement.
+    pub(crate) fn is_tentative(&self) -> bool {
+        self.class.mark == Mark::TENTATIVE && self.is_group()
     }
 }
 

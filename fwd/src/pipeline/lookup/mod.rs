@@ -109,6 +109,9 @@ pub(crate) fn check_source(
         if hit.bridge_port() == bridge_port {
             return Source::Same;
         }
+        if parsed.is_tentative() {
+            return Source::Drop(DropReason::AnnouncementStale);
+        }
         if hit.is_static() {
             return Source::Drop(DropReason::StaticMacViolation);
         }

@@ -24,7 +24,7 @@ const DAEMON: Layers =
 
 const FWD: Layers = &[
     &["checksum", "isa", "mac", "sync"],
-    &["capture", "counters", "events", "frame", "heap", "storm"],
+    &["capture", "counters", "duplicates", "events", "frame", "heap", "storm"],
     &["image", "lag", "live", "neighbors", "pins", "policer", "takeover_monitor", "underlay"],
     &["learner", "pause", "publication"],
     &["pipeline"],

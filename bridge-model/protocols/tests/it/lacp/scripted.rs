@@ -442,3 +442,20 @@ fn reasons_for_an_unused_link_have_readable_messages() {
     let held = bench.node.why_not(1).unwrap().to_string();
     assert_eq!(held, "this host has lost its underlay path or its controller");
 }
+
+#[test]
+fn silent_link_is_bounced_once_and_only_for_a_partner_with_the_long_timeout() {
+    for (state, is_slow) in [(0x3f, false), (0x3d, true)] {
+        let mut bench = working(1);
+        bench.receive(0, P(), state);
+        assert_eq!(bench.node.member(0).has_slow_partner(), is_slow);
+        bench.run(2999 * MS);
+        assert!(!bench.node.member(0).needs_bounce);
+        bench.run(MS);
+        assert_eq!(bench.node.member(0).needs_bounce, is_slow);
+        bench.link(0, Link::Down);
+        bench.link(0, Link::Up);
+        bench.run(100 * S);
+        assert!(!bench.node.member(0).needs_bounce);
+    }
+}

@@ -1,6 +1,7 @@
 //! Compiles the learning domains: their bridge ports and flood lists.
 
 mod mac_policies;
+mod mlag_ports;
 mod planned_port;
 mod rate_limits;
 mod standby;
@@ -292,5 +293,8 @@ fn fid_table(
         is_transit: matches!(domain, Domain::Transit(..)),
         standby,
         rate_limits,
+        mlag_ports: bridge
+            .map(|bridge| mlag_ports::of(local, numbering, domain, bridge))
+            .unwrap_or_default(),
     }
 }

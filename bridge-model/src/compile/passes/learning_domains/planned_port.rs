@@ -49,9 +49,7 @@ impl PlannedPort {
         let mut planned =
             Self::new(Egress::Port { interface, vid: Some(key.vid), push }, &trunk.trunk.name);
         planned.is_flooded_to = trunk.floods.contains(key.vid);
-        if trunk.gateway.has_segments() || local.df_roles.is_granted(&key.gateway_bridge) {
-            planned.segment = local.segment_id(key);
-        }
+        planned.segment = local.segment_id(key);
         if !trunk.gateway.has_segments() && !trunk.gateway.transits() {
             planned.split_horizon = group;
         }

@@ -149,9 +149,7 @@ fn stage(context: &TraceContext<'_>, step: &Step) -> v1::TraceStep {
         Step::Destination { mac, entry: None } => {
             line("lookup", format!("{mac} is the frame's own source"))
         }
-        Step::Redirected => {
-            line("lookup", "this host's trunk to that segment has failed: redirect")
-        }
+        Step::Redirected => line("lookup", "another gateway forwards this frame: redirect"),
         Step::Answered { owner } => line("suppress", format!("answer in the name of {owner}")),
         Step::RepeatedRequest => {
             line("suppress", "this question was answered lately: ask the owner")

@@ -168,3 +168,19 @@ fn redirected_frame_source_is_not_learned() {
     }
     assert_eq!(w.learned(), ["web:L@@leaf", "web:S@t/10"]);
 }
+
+#[test]
+fn tentative_announcement_passes_unless_its_mac_is_known_elsewhere() {
+    let mut w = site("10, 20", "30");
+    w.send("eth1", &frame("S", "*").tag(10));
+    w.send("up0", &vxlan("192.0.2.9", 5001, &frame("L", "*")));
+    let tentative = |source| marked("192.0.2.3", 0x7f, &frame(source, "*"));
+    for moved in ["S", "L"] {
+        check(&mut w, &[("up0", tentative(moved), "drop announcement_stale")]);
+    }
+    for _ in 0..2 {
+        let outcome = w.send("up0", &tentative("C"));
+        assert!(!sent_by(&w, "eth1", &outcome).is_empty(), "{outcome:?}");
+    }
+    assert_eq!(w.learned(), ["web:C@@o3", "web:L@@leaf", "web:S@t/10"]);
+}

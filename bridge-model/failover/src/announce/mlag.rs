@@ -1,0 +1,128 @@
+//! Decides when a host of an MLAG announces the physical network's MACs to external VTEPs (redundancy rule 6).
+//!
+//! A VTEP learns a MAC behind whichever host the switch has hashed it to, DF or not. So it must relearn whenever a host
+//! leaves, even if no VID moves.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bridge_model::topology::{Lag, Topology};
+use bridge_model::types::Name;
+
+use crate::gateway::{Cover, Gateway};
+use crate::{Timing, Vids};
+
+/// What another host of an MLAG does with the frames that are sent to it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Service {
+    /// The host is not heard.
+    Gone,
+    /// The host has left the LAG, or is about to. VTEPs may learn MACs behind it until it has.
+    Leaving,
+    /// The host sends frames into the LAG.
+    Serving,
+}
+
+/// The service of each sibling, by host and gateway bridge.
+type Services = BTreeMap<(Name, Name), Service>;
+
+impl Service {
+    /// Returns the services of the hosts that share a LAG with `here`, by host and gateway bridge.
+    pub fn of_siblings(
+        now: Duration,
+        gateway: &Gateway,
+        topology: &Topology,
+        here: &Name,
+    ) -> Services {
+        let mut services = Services::new();
+        for trunk in topology.trunks.values() {
+            let hosts = topology.lag_of_trunk(trunk).map(Lag::hosts).unwrap_or_default();
+            for &host in hosts.iter().filter(|host| **host != here && hosts.contains(&here)) {
+                let is_heard = || {
+                    gateway
+                        .claims()
+                        .of_siblings(now)
+                        .any(|one| one.host == *host && !one.flags.is_leaving)
+                };
+                let service = match gateway.cover(host, &trunk.gateway_bridge) {
+                    Cover::None if is_heard() => Self::Leaving,
+                    Cover::None => Self::Gone,
+                    Cover::Possible | Cover::Assigned => Self::Serving,
+                };
+                services.insert((host.clone(), trunk.gateway_bridge.clone()), service);
+            }
+        }
+        services
+    }
+}
+
+/// Follows the other hosts of this host's MLAGs.
+#[derive(Debug, Default)]
+pub struct MlagSiblings {
+    services: Services,
+    /// The number and the time of the next round, by gateway bridge.
+    rounds: BTreeMap<Name, (usize, Duration)>,
+}
+
+impl MlagSiblings {
+    /// Records the siblings' services, and returns the VIDs whose MACs are to be announced to external VTEPs now.
+    pub fn follow(&mut self, now: Duration, topology: &Topology, services: Services) -> Vids {
+        for (key, before) in std::mem::replace(&mut self.services, services) {
+            if self.services.get(&key).is_none_or(|service| *service < before) {
+                self.rounds.insert(key.1, (0, now));
+            }
+        }
+        let waits = Timing::of(topology.failover_timers()).announcement_waits();
+        let mut vids = Vids::new();
+        self.rounds.retain(|gateway, (number, due)| {
+            let Some(wait) = waits.get(*number) else { return false };
+            if now >= *due {
+                vids.insert(gateway.clone(), topology.linked_vids(gateway));
+                (*number, *due) = (*number + 1, now + *wait);
+            }
+            true
+        });
+        vids
+    }
+
+    /// Returns each sibling, and whether it serves all the MLAGs that it shares with this host.
+    pub fn serving(&self) -> BTreeMap<&Name, bool> {
+        let mut serving = BTreeMap::new();
+        for ((host, _), service) in &self.services {
+            *serving.entry(host).or_insert(true) &= *service == Service::Serving;
+        }
+        serving
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Service::{Gone, Leaving, Serving};
+    use super::*;
+
+    /// Returns the number of rounds after each change of a sibling's service. `None` removes it from the LAG.
+    fn rounds<const N: usize>(steps: [Option<Service>; N]) -> [usize; N] {
+        let topology =
+            bridge_model::site::parse("site.yaml", "gatewayBridges: [{name: gw}]").unwrap();
+        let (mut siblings, mut now) = (MlagSiblings::default(), Duration::ZERO);
+        steps.map(|service| {
+            let key = ("gw-b".parse().unwrap(), "gw".parse().unwrap());
+            let services: Services = service.map(|service| (key, service)).into_iter().collect();
+            let announces = |_: &u32| {
+                now += Timing::LAG_REVIEW;
+                !siblings.follow(now, &topology, services.clone()).is_empty()
+            };
+            (0..100).filter(announces).count()
+        })
+    }
+
+    #[test]
+    fn drain_and_stop_of_a_sibling_are_each_announced_and_its_return_is_not() {
+        assert_eq!(rounds([Gone, Serving, Leaving, Gone, Leaving].map(Some)), [0, 0, 3, 3, 0]);
+    }
+
+    #[test]
+    fn crash_and_removal_of_a_sibling_are_announced() {
+        assert_eq!(rounds([Some(Serving), Some(Gone), Some(Serving), None]), [0, 3, 0, 3]);
+    }
+}
