@@ -11,6 +11,7 @@ import grpc
 from google.protobuf.duration_pb2 import Duration
 from google.protobuf.field_mask_pb2 import FieldMask
 
+from . import arguments
 from .errors import NotReady, refusal
 from .members import Attempts, Members
 from .v1 import config_pb2 as config
@@ -18,7 +19,7 @@ from .v1.config_pb2_grpc import GatewayConfigStub
 from .v1.link_readiness_pb2 import LinkReadiness
 from .v1.readiness_pb2 import WaitReadyRequest
 from .v1.readiness_pb2_grpc import GatewayReadinessStub
-from .v1.resources_pb2 import Resource, ResourceKind, VlanLink
+from .v1.resources_pb2 import Resource, VlanLink
 from .watch import Change, Cursor, Listing
 
 Step = config.CreateResourceRequest | config.UpdateResourceRequest | config.DeleteResourceRequest
@@ -86,11 +87,11 @@ class Client:
         """The object with a resource name such as "vlanLinks/gw/100"."""
         return self.call(lambda channel: GatewayConfigStub(channel).GetResource, config.GetResourceRequest(name=name))
 
-    def list(self, kind: "ResourceKind.ValueType", *, owner: str = "", label_selector: str = "",
+    def list(self, kind: arguments.Kind, *, owner: str = "", label_selector: str = "",
              filter: str = "") -> Iterator[Resource]:
-        """The objects of a kind, from all pages. Their `status.hosts` has only hosts that are behind."""
-        request = config.ListResourcesRequest(kind=kind, owner=owner, label_selector=label_selector, filter=filter,
-                                              brief_status=True)
+        """The objects of a kind such as "bridges", from all pages. Their `status.hosts` has only hosts that are behind."""
+        request = config.ListResourcesRequest(kind=arguments.kind(kind), owner=owner, label_selector=label_selector,
+                                              filter=filter, brief_status=True)
         while True:
             page = self.call(lambda channel: GatewayConfigStub(channel).ListResources, request)
             yield from page.resources
@@ -106,8 +107,8 @@ class Client:
     def update(self, resource: Resource, mask: Sequence[str] = (), *, allow_missing: bool = False, force: bool = False,
                request_id: str = "") -> config.ChangeResponse:
         """Sets the fields in `mask`, or all. Raises `Conflict` if the resource has an etag that is outdated."""
-        request = config.UpdateResourceRequest(resource=resource, update_mask=FieldMask(paths=mask), force=force,
-                                               allow_missing=allow_missing, **self._identify(request_id))
+        request = config.UpdateResourceRequest(resource=resource, update_mask=FieldMask(paths=arguments.several(mask)),
+                                               force=force, allow_missing=allow_missing, **self._identify(request_id))
         return self.call(lambda channel: GatewayConfigStub(channel).UpdateResource, request)
 
     def delete(self, name: str, *, etag: str = "", allow_missing: bool = False, force: bool = False,
@@ -130,11 +131,11 @@ class Client:
                     request.steps.add(delete=step)
         return self.call(lambda channel: GatewayConfigStub(channel).BatchChange, request)
 
-    def apply(self, document: str, *, prune: bool = False, validate_only: bool = False, force: bool = False,
+    def apply(self, document: arguments.Document, *, prune: bool = False, validate_only: bool = False, force: bool = False,
               request_id: str = "") -> config.ApplyResponse:
-        """Applies a site document. `prune` removes the owner's objects that it does not name."""
-        request = config.ApplyRequest(document=document, prune=prune, validate_only=validate_only, force=force,
-                                      **self._identify(request_id))
+        """Applies a site document: its text, a dict or a `Path`. `prune` removes the owner's objects that it does not name."""
+        request = config.ApplyRequest(document=arguments.document(document), prune=prune, validate_only=validate_only,
+                                      force=force, **self._identify(request_id))
         return self.call(lambda channel: GatewayConfigStub(channel).Apply, request)
 
     def _identify(self, request_id: str) -> dict[str, Any]:
@@ -143,7 +144,7 @@ class Client:
     def wait_ready(self, names: Sequence[str], timeout: float = 30.0) -> Sequence[LinkReadiness]:
         """Waits until frames pass on the named VLAN links, or raises `NotReady` after `timeout` seconds."""
         if isinstance(names, str):
-            raise ValueError(f"names is {names!r}: pass a list of resource names")
+            names = [names]
         # The API would read an empty list as all links.
         if not names:
             return []
@@ -158,14 +159,15 @@ class Client:
                 raise NotReady([link for link in answer.links if not link.ready])
         return tuple(answer.links)
 
-    def watch(self, kinds: "Iterable[ResourceKind.ValueType]" = (), *, owner: str = "",
+    def watch(self, kinds: Iterable[arguments.Kind] = (), *, owner: str = "",
               start_revision: int = 0) -> Generator[Listing | Change, None, None]:
         """Yields each change once and in order, whichever members fail. Close the generator to end the watch.
 
         A `Listing` comes first unless `start_revision` is set, and whenever the history lacks the changes to continue with.
         """
         cursor = Cursor(start_revision)
-        request = config.WatchRequest(kinds=kinds, owner=owner, progress=_duration(max(self._timeout / 16, 0.1)))
+        wanted = [arguments.kind(kind) for kind in arguments.several(kinds)]
+        request = config.WatchRequest(kinds=wanted, owner=owner, progress=_duration(max(self._timeout / 16, 0.1)))
         attempts = Attempts(self._members, self._timeout)
         while True:
             request.start_revision = cursor.resume()

@@ -53,6 +53,10 @@ class NoAnswer(SluiceError):
     request_id: str = ""
 
 
+class Untrusted(NoAnswer):
+    """No member's certificate could be verified with `ca`."""
+
+
 class NotReady(SluiceError):
     """The wait has timed out. `links` has the reason of each link that is not ready."""
 

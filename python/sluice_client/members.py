@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 import grpc
 
-from .errors import NoAnswer, refusal
+from .errors import NoAnswer, Untrusted, refusal
 
 # gRPC's own limit of two minutes would keep a restarted member unused for that long.
 _OPTIONS = (("grpc.max_reconnect_backoff_ms", 2000),)
@@ -17,7 +17,9 @@ class Members:
     """One channel for each member. A shared channel would stay with a member that is connected but has no leader."""
 
     def __init__(self, endpoints: Sequence[str], credentials: grpc.ChannelCredentials, server_name: str | None) -> None:
-        if isinstance(endpoints, str) or not endpoints:
+        if isinstance(endpoints, str):
+            endpoints = endpoints.replace(",", " ").split()
+        if not endpoints:
             raise ValueError(f"endpoints is {endpoints!r}: pass a list such as ['192.0.2.1:7443']")
         options = [*_OPTIONS, *([("grpc.ssl_target_name_override", server_name)] if server_name else [])]
         # The CLI prints and takes an endpoint as a URL, which gRPC would try to resolve as a name.
@@ -65,10 +67,16 @@ class Attempts:
         if error.code() == grpc.StatusCode.DEADLINE_EXCEEDED:
             # The request may be slow on every member.
             self._limit *= 2
+        if all("CERTIFICATE_VERIFY_FAILED" in (self._errors.get(endpoint) or "") for endpoint in self._members.endpoints):
+            raise self._failure(Untrusted, "no member's certificate is valid under the CA: "
+                                           "pass the output of `sluice cluster ca` as the file `ca`") from None
         if time.monotonic() + self._pause >= self._deadline:
-            causes = "; ".join(f"{endpoint}: {cause}" for endpoint, cause in self._errors.items())
-            silence = NoAnswer(f"no member of Sluice has answered in {self._timeout:g} s: {causes}")
-            silence.request_id = self._request_id
-            raise silence from None
+            raise self._failure(NoAnswer, f"no member of Sluice has answered in {self._timeout:g} s") from None
         time.sleep(self._pause * random.uniform(0.5, 1))
         self._pause = min(2 * self._pause, _LONGEST_PAUSE)
+
+    def _failure(self, kind: type[NoAnswer], summary: str) -> NoAnswer:
+        causes = "; ".join(f"{endpoint}: {cause}" for endpoint, cause in self._errors.items())
+        failure = kind(f"{summary}: {causes}")
+        failure.request_id = self._request_id
+        return failure

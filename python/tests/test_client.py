@@ -53,6 +53,21 @@ class ClientTest(unittest.TestCase):
     def test_endpoint_may_be_a_url(self):
         self.assertEqual(self.client([f"https://{self.endpoints[0]}/"]).get("bridges/web").bridge.vni, VNI)
 
+    def test_arguments_may_be_words_and_dicts(self):
+        sluice = self.client(",".join(self.endpoints), owner="plain")
+        sluice.apply({"bridges": [{"name": "plain", "description": "🙂"}]})
+        sluice.update(bridge("plain", vni=77), "vni")
+        for kind in ("bridges", "Bridge", "RESOURCE_KIND_BRIDGE"):
+            self.assertEqual([(one.bridge.vni, one.description) for one in sluice.list(kind, owner="plain")], [(77, "🙂")])
+        with contextlib.closing(sluice.watch("bridges", owner="plain")) as watch:
+            self.assertEqual(names(next(watch).resources), ["bridges/plain"])
+        self.assertIn("no kind of object", str(self.refusal(ValueError, list, sluice.list("birdges"))))
+        self.assertIn("a dict or a Path", str(self.refusal(TypeError, sluice.apply, [])))
+
+    def test_wrong_ca_is_named(self):
+        with Client(self.endpoints, ca=self.cert, token="any", timeout=4 * PATIENCE) as sluice:
+            self.assertIn("sluice cluster ca", str(self.refusal(sluice_client.Untrusted, sluice.get, "bridges/web")))
+
     def test_package_is_typed_and_installed_outside_the_checkout(self):
         package = Path(sluice_client.__file__).parent
         self.assertFalse(package.is_relative_to(Path(__file__).parents[2]), package)
