@@ -14,6 +14,11 @@ const NO_BREAK_SPACE: char = '\u{a0}';
 
 /// Adds the library's `errors` about `text` to `reader`.
 pub(super) fn report(reader: &Reader<'_>, text: &str, errors: &[toml::de::Error]) {
+    if let Some(at) = errors.iter().take(EXAMINED).find_map(|it| code_fence(text, it.span()?.start))
+    {
+        reader.error(at, "this is a code fence of Markdown", "remove the lines with ```");
+        return;
+    }
     let mut last = None;
     let (deep_key, too_deep) =
         (deep_key(text), format!("values are nested more than {DEPTH_MAX} deep"));
@@ -50,6 +55,13 @@ pub(super) fn report(reader: &Reader<'_>, text: &str, errors: &[toml::de::Error]
         let help = "the file is TOML: sections in brackets, and lines of key = value";
         reader.error(span, message, help);
     }
+}
+
+/// Finds a code fence at the start of the line of byte `at`.
+fn code_fence(text: &str, at: usize) -> Option<Range<usize>> {
+    const FENCE: &str = "```";
+    let start = text.get(..at)?.rfind('\n').map_or(0, |end| end + 1);
+    text[start..].starts_with(FENCE).then_some(start..start + FENCE.len())
 }
 
 /// Finds a no-break space outside strings and comments in the line of byte `at`.

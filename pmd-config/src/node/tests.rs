@@ -340,6 +340,11 @@ fn unquoted_string_error_suggests_quotes() {
 }
 
 #[test]
+fn code_fence_is_named() {
+    assert!(errors("```toml\nname = \"a\"\n```\n").to_string().contains("code fence of Markdown"));
+}
+
+#[test]
 fn no_break_space_is_named() {
     for text in ["name =\u{a0}\"a\"", "name\u{a0}= \"a\"", "\u{a0}name = \"a\""] {
         assert!(errors(text).to_string().contains("no-break space"), "{text}");
