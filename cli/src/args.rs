@@ -11,6 +11,7 @@ mod events;
 mod fabric;
 mod fdb;
 pub(crate) mod habits;
+mod help;
 mod host;
 mod hosts;
 mod interface;
@@ -30,7 +31,7 @@ use std::time::Duration;
 
 use bridge_model::text::{BareNumber, Shortened, is_keyword, parse_duration, parse_number};
 use bridge_model::types::VlanId;
-use clap::error::{ContextKind, ContextValue};
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 pub(crate) use self::bundle::SupportBundle;
@@ -40,7 +41,7 @@ pub(crate) use self::changes::{
 };
 pub(crate) use self::clear::Clear;
 pub(crate) use self::cluster::{
-    Cluster, ClusterCertificate, ClusterJoin, ClusterToken, CredentialScope,
+    Cluster, ClusterCertificate, ClusterJoin, ClusterRestore, ClusterToken, CredentialScope,
 };
 pub(crate) use self::counters::{Drops, Ports, Tunnels};
 pub(crate) use self::create::{Create, Edit};
@@ -188,7 +189,7 @@ pub(crate) enum Command {
     Host(Host),
     /// Apply a site document
     Apply(Apply),
-    /// Create objects, or a range of VLANs, in one atomic change
+    /// Create objects, a range of VLANs, or the VLANs of a CSV file or of NetBox
     Create(Create),
     /// Change single fields of an object, and leave the others as they are
     Set(Set),
@@ -202,6 +203,8 @@ pub(crate) enum Command {
     Delete(Delete),
     /// Show who changed what and when, newest first
     History(History),
+    /// Undo the last change
+    Undo(ChangeOptions),
     /// Return the site to an earlier revision, or undo the change that awaits confirmation
     Rollback(Rollback),
     /// Confirm a change that was applied with --confirm
@@ -240,9 +243,17 @@ pub(crate) enum Command {
 pub(crate) fn parse(
     arguments: impl IntoIterator<Item = OsString>,
 ) -> Result<Arguments, clap::Error> {
+    let arguments: Vec<_> = arguments.into_iter().collect();
     let mut command = ignoring_case(Arguments::command());
     let matches = command
-        .try_get_matches_from_mut(arguments)
+        .try_get_matches_from_mut(&arguments)
+        .or_else(|error| match error.kind() {
+            // Grouping takes time, so only a request for help does it.
+            ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
+                help::grouped(ignoring_case(Arguments::command())).try_get_matches_from(&arguments)
+            }
+            _ => Err(error),
+        })
         .map_err(with_synonym)
         .map_err(truncate_input)?;
     Arguments::from_arg_matches(&matches).map_err(|error| error.format(&mut command))
@@ -257,10 +268,10 @@ fn ignoring_case(command: clap::Command) -> clap::Command {
     command.mut_subcommands(ignoring_case)
 }
 
-/// Suggests `rollback` for `undo` and `revert`, which clap's similarity search would not find.
+/// Suggests `undo` for `revert`, which clap's similarity search would not find.
 fn with_synonym(mut error: clap::Error) -> clap::Error {
     let synonym = match error.get(ContextKind::InvalidSubcommand) {
-        Some(ContextValue::String(given)) if given == "undo" || given == "revert" => "rollback",
+        Some(ContextValue::String(given)) if given == "revert" => "undo",
         _ => return error,
     };
     let suggested = ContextValue::Strings(vec![synonym.to_owned()]);

@@ -20,7 +20,7 @@ use crate::Outcome;
 const ERRORS_BYTES_MAX: usize = 256 << 10;
 
 /// Fuzzes the site file parser. Errors must be bounded and free of control characters, and a parsed site must
-/// round-trip. Each line is also parsed as a label selector and as a filter.
+/// round-trip. Each line is also parsed as a label selector and as a filter, and the whole as a table of VLANs.
 pub fn site(input: &[u8]) -> Outcome {
     let Ok(text) = text::decode(input) else { return Outcome::Refused };
     for line in text.lines() {
@@ -34,6 +34,9 @@ pub fn site(input: &[u8]) -> Outcome {
             Ok(selector) => assert_eq!(selector.to_string().parse(), Ok(selector)),
             Err(error) => assert_printable(&error),
         }
+    }
+    if let Err(error) = site::vlan_table::read(&text) {
+        assert_printable(&error);
     }
     if let Some(marker) = Marker::parse(&text) {
         assert_eq!(Marker::parse(&marker.to_string()), Some(marker));

@@ -2,7 +2,15 @@
 
 use std::hash::{Hash, Hasher};
 
-use crate::v1::RestoreResponse;
+use crate::v1::{CheckOnHostResponse, RestoreResponse};
+
+impl Eq for CheckOnHostResponse {}
+
+impl Hash for CheckOnHostResponse {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        (&self.notes, &self.refusal).hash(state);
+    }
+}
 
 impl Eq for RestoreResponse {}
 

@@ -282,7 +282,7 @@ conditions! {
     SiteFileMissing = "SITE_FILE_MISSING", Warning,
         meaning: "This host has neither a site file nor a site that it can run.",
         effect: "At the next start this host would have no ports.",
-        remedy: "Create the site with `sluice apply -f FILE`, or correct `site` in the node file.",
+        remedy: "To add this host to a cluster, run `sluice cluster join TOKEN`. On the first host, create the site with `sluice apply -f FILE`, or correct `site` in the node file.",
         details: "A host that is about to join a cluster needs no site file. If the file is deleted while there is a site, sluiced writes it again within two seconds.";
     StateNotWritable = "STATE_NOT_WRITABLE", Warning,
         meaning: "sluiced cannot write the running configuration to the site file.",

@@ -5,5 +5,6 @@
 
 pub mod capacity;
 pub mod drain;
+pub mod impact;
 pub mod lint;
 pub mod truncation;

@@ -278,6 +278,11 @@ pub enum Refusal {
         /// The newest revision in the history.
         newest: Revision,
     },
+    /// The number falls into a gap between two revisions.
+    #[error(
+        "{revision} changed nothing in the site, so it is no revision: use {earlier}, the last one before it"
+    )]
+    RevisionSkipped { revision: Revision, earlier: Revision, oldest: Revision, newest: Revision },
     /// The cluster already exists.
     #[error("the cluster exists already")]
     Founded,

@@ -188,11 +188,20 @@ impl Replicated {
         Ok(site)
     }
 
+    /// The refusal for a revision that the history does not have.
+    pub fn unknown_revision(&self, revision: Revision) -> Refusal {
+        let (oldest, newest) = (self.history.oldest(), self.revision);
+        let earlier = self.history.records().map(|it| it.revision).rfind(|it| *it < revision);
+        match earlier.filter(|_| revision < newest) {
+            Some(earlier) => Refusal::RevisionSkipped { revision, earlier, oldest, newest },
+            None => Refusal::RevisionUnknown { revision, oldest, newest },
+        }
+    }
+
     /// The object changes that undo everything after a revision.
     fn changes_back_to(&self, revision: Revision) -> Result<Vec<ObjectChange>, Refusal> {
         if !self.history.reaches(revision) {
-            let (oldest, newest) = (self.history.oldest(), self.revision);
-            return Err(Refusal::RevisionUnknown { revision, oldest, newest });
+            return Err(self.unknown_revision(revision));
         }
         let targets = self.history.before(revision).into_iter();
         Ok(edit::differing(targets.map(|(object, target)| {

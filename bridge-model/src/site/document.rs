@@ -10,11 +10,11 @@ use super::object::Object;
 use super::object_counts::object_count;
 use super::suggest::Suggestions;
 use super::values::{self, Errors};
-use super::{failover, metadata};
+use super::{failover, metadata, vlans};
 use crate::nearest::nearest;
 use crate::text::Shortened;
 use crate::topology::{Failover, Kind, ObjectRef, Prune, Topology, TopologyError};
-use crate::types::SharedMap;
+use crate::types::{Name, SharedMap};
 
 /// The parsed objects, and the source node of each.
 #[derive(Default)]
@@ -31,9 +31,13 @@ pub(super) struct Document<'n> {
 type Slot<K, V> = fn(&mut Topology) -> &mut SharedMap<K, V>;
 
 impl<'n> Document<'n> {
-    /// Reads the objects without checking the constraints between them.
-    pub(super) fn read(root: &'n Node) -> Self {
-        let mut document = Self::default();
+    /// Reads the objects without checking the constraints between them. `gateways` are the gateway bridges that exist
+    /// outside the document.
+    pub(super) fn read(root: &'n mut Node, gateways: &[Name]) -> Self {
+        let mut document = Self { errors: vlans::expand(root, gateways), ..Self::default() };
+        if !document.errors.is_empty() {
+            document.incomplete.extend([Kind::Bridge, Kind::VlanLink]);
+        }
         let entries = match &root.value {
             Value::Map(entries) => entries.as_slice(),
             Value::Null => &[],
@@ -52,7 +56,8 @@ impl<'n> Document<'n> {
                 document.read_list(kind, node);
                 continue;
             }
-            let all: Vec<&str> = Kind::ALL.iter().map(|kind| kind.collection()).collect();
+            let all: Vec<&str> =
+                Kind::ALL.iter().map(|kind| kind.collection()).chain([vlans::KEY]).collect();
             let message = format!("a site has no key `{}`", Shortened(key));
             let help = match nearest(key, all.iter().copied()) {
                 Some(near) => format!("did you mean `{near}`?"),
@@ -201,7 +206,8 @@ impl<'n> Document<'n> {
 }
 
 fn duplicate_message(reference: &ObjectRef, other: &Node) -> String {
-    let bridge = field_text(other, "bridge").filter(|_| reference.kind == Kind::VlanLink);
+    let bridge =
+        other.get("bridge").and_then(Node::text).filter(|_| reference.kind == Kind::VlanLink);
     match bridge {
         Some(bridge) => format!(
             "{reference}: this VLAN is already linked to bridges/{bridge}; a second link would be \
@@ -238,13 +244,6 @@ fn entry_location<'n>((key, value): (&'n Location, &'n Node)) -> &'n Location {
 fn entry<'n>(node: &'n Node, key: &str) -> Option<(&'n Location, &'n Node)> {
     let Value::Map(entries) = &node.value else { return None };
     entries.iter().find(|(_, found, _)| found == key).map(|(location, _, value)| (location, value))
-}
-
-fn field_text<'n>(node: &'n Node, key: &str) -> Option<&'n str> {
-    match &entry(node, key)?.1.value {
-        Value::Scalar(text) => Some(text.as_str()),
-        _ => None,
-    }
 }
 
 fn other_location(node: &Node, reference: &ObjectRef) -> OtherLocation {

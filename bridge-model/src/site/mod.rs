@@ -24,6 +24,8 @@ pub(crate) mod seed;
 pub(crate) mod storm;
 mod suggest;
 pub(crate) mod values;
+pub mod vlan_table;
+mod vlans;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,8 +34,10 @@ pub use emit::{to_editable, to_yaml};
 pub use error::{OtherLocation, SiteError, SiteErrors};
 pub use keys::KeyInfo;
 pub use reference::reference;
+pub use vlans::{InvalidPlaceholder, fill_vid};
 
 use crate::topology::{Failover, Object, ObjectRef, Topology};
+use crate::types::Name;
 
 /// Parses and validates a site file. All errors are reported at once: unknown keys, bad values and those of
 /// [`Topology::check`]. Only a YAML syntax error stops parsing. Messages show `source_name` before line and column.
@@ -49,7 +53,8 @@ pub fn parse_beside(
     others: &Topology,
     is_skipped: impl Fn(&Object) -> bool,
 ) -> Result<Topology, SiteErrors> {
-    let mut site = read(source_name, text, |document| {
+    let gateways: Vec<_> = others.gateway_bridges.keys().cloned().collect();
+    let mut site = read(source_name, text, &gateways, |document| {
         if others.has_owners() || document.topology.has_owners() {
             for object in document.topology.all_objects().into_iter().filter(is_skipped) {
                 document.topology.take(&object.reference());
@@ -67,27 +72,45 @@ pub fn parse_beside(
 /// objects of `base`, and both are validated together. Errors in objects that are only in `base` are left to
 /// [`Topology::check`] of the merged site.
 pub fn parse_over(source_name: &str, text: &str, base: &Topology) -> Result<Topology, SiteErrors> {
-    read(source_name, text, |document| document.check(base))
+    let gateways: Vec<_> = base.gateway_bridges.keys().cloned().collect();
+    read(source_name, text, &gateways, |document| document.check(base))
 }
 
 /// Parses the objects of a document without checking references or constraints between them.
 pub fn parse_objects(source_name: &str, text: &str) -> Result<Topology, SiteErrors> {
-    read(source_name, text, |_| ())
+    parse_objects_with(source_name, text, &[])
+}
+
+/// Like [`parse_objects`], for a document whose `vlans` may rely on the gateway bridges that exist outside it.
+pub fn parse_objects_with(
+    source_name: &str,
+    text: &str,
+    gateways: &[Name],
+) -> Result<Topology, SiteErrors> {
+    read(source_name, text, gateways, |_| ())
+}
+
+/// The names of the gateway bridges that a document defines, whatever mistakes its objects have.
+pub fn gateway_bridges(text: &str) -> BTreeSet<Name> {
+    node::read(text).map(|root| vlans::gateway_bridges(&root)).unwrap_or_default()
 }
 
 /// The keys that a document writes for each of its objects. Objects that cannot be read are missing.
-pub fn written_keys(text: &str) -> BTreeMap<ObjectRef, BTreeSet<String>> {
-    node::read(text).map(|root| document::Document::read(&root).written_keys()).unwrap_or_default()
+pub fn written_keys(text: &str, gateways: &[Name]) -> BTreeMap<ObjectRef, BTreeSet<String>> {
+    node::read(text)
+        .map(|mut root| document::Document::read(&mut root, gateways).written_keys())
+        .unwrap_or_default()
 }
 
 fn read(
     source_name: &str,
     text: &str,
+    gateways: &[Name],
     check: impl FnOnce(&mut document::Document<'_>),
 ) -> Result<Topology, SiteErrors> {
     let all = |errors| SiteErrors::new(source_name, text, errors);
-    let root = node::read(text).map_err(|error| all(vec![*error]))?;
-    let mut document = document::Document::read(&root);
+    let mut root = node::read(text).map_err(|error| all(vec![*error]))?;
+    let mut document = document::Document::read(&mut root, gateways);
     check(&mut document);
     if document.errors.is_empty() { Ok(document.topology) } else { Err(all(document.errors)) }
 }

@@ -45,6 +45,29 @@ pub(crate) struct Node {
     pub(super) value: Value,
 }
 
+impl Node {
+    /// The entries of a mapping; none for any other value.
+    pub(super) fn entries(&self) -> &[(Location, String, Self)] {
+        if let Value::Map(entries) = &self.value { entries } else { &[] }
+    }
+
+    /// The items of a list; none for any other value.
+    pub(super) fn items(&self) -> &[Self] {
+        if let Value::List(items) = &self.value { items } else { &[] }
+    }
+
+    /// The text of a scalar.
+    pub(super) fn text(&self) -> Option<&str> {
+        if let Value::Scalar(text) = &self.value { Some(text) } else { None }
+    }
+
+    /// The value of a mapping's key, unless it is null.
+    pub(super) fn get(&self, key: &str) -> Option<&Self> {
+        let (_, _, node) = self.entries().iter().find(|(_, found, _)| found == key)?;
+        (!matches!(node.value, Value::Null)).then_some(node)
+    }
+}
+
 /// An untyped YAML value. An alias shares the collection of its anchor.
 #[derive(Clone, Debug)]
 pub(super) enum Value {

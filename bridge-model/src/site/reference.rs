@@ -9,7 +9,7 @@ use crate::topology::{
 
 /// Every key of the site file but `description`, `labels` and `owner`, which every object takes.
 pub fn reference() -> Vec<KeyInfo> {
-    Kind::ALL.iter().map(|kind| section(*kind)).collect()
+    Kind::ALL.iter().map(|kind| section(*kind)).chain([super::vlans::reference()]).collect()
 }
 
 fn section(kind: Kind) -> KeyInfo {

@@ -103,7 +103,7 @@ fn empty_document_parses_as_empty_site() {
 #[test]
 fn names_resembling_numbers_or_booleans_stay_strings() {
     let topology = accepted("bridges: [{name: 0010}, {name: true}, {name: \"null\"}, {name: 1e3}]");
-    let names: Vec<&str> = topology.bridges.keys().map(crate::types::Name::as_str).collect();
+    let names: Vec<&str> = topology.bridges.keys().map(Name::as_str).collect();
     assert_eq!(names, ["0010", "1e3", "null", "true"]);
     assert_eq!(accepted(&to_yaml(&topology)), topology);
 }

@@ -33,12 +33,15 @@ pub(crate) struct Ownership {
 /// The options that every change of objects takes.
 #[derive(Debug, Args)]
 pub(crate) struct ChangeOptions {
-    /// Show the plan, with the notes of the hosts concerned; change nothing
+    /// Show the plan, with its effect on traffic; change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
     /// Commit-confirmed: roll the change back after this time, for example 5m, unless `sluice confirm` is run
     #[arg(long, value_parser = timeout, value_name = "TIME")]
     pub(crate) confirm: Option<Duration>,
+    /// Do not ask on a terminal before a change that stops a VLAN or removes many objects
+    #[arg(short, long)]
+    pub(crate) yes: bool,
     #[command(flatten)]
     pub(crate) request: RequestId,
     #[command(flatten)]
@@ -54,24 +57,14 @@ pub(crate) struct Apply {
     /// Remove your objects that the document does not name
     #[arg(long)]
     pub(crate) prune: bool,
-    #[command(flatten)]
-    pub(crate) consent: Consent,
+    /// With --prune: let an empty document remove every object
+    #[arg(long, requires = "prune")]
+    pub(crate) allow_empty: bool,
     /// Refuse if the site is not at this revision
     #[arg(long, value_name = "REVISION")]
     pub(crate) expected_revision: Option<u64>,
     #[command(flatten)]
     pub(crate) change: ChangeOptions,
-}
-
-/// Options that override the safety checks and prompts of `apply`.
-#[derive(Debug, Args)]
-pub(crate) struct Consent {
-    /// With --prune: let an empty document remove every object
-    #[arg(long, requires = "prune")]
-    pub(crate) allow_empty: bool,
-    /// Do not ask before --prune removes many objects, or before a left-out key unbinds a port
-    #[arg(short, long)]
-    pub(crate) yes: bool,
 }
 
 /// Arguments of `delete`.
@@ -93,9 +86,6 @@ pub(crate) struct Delete {
     /// Remove the objects with these labels, of the kinds that are named or of `all`
     #[arg(short = 'l', long, value_name = "SELECTOR")]
     pub(crate) selector: Option<Selector>,
-    /// Do not ask before a file, a selector or a range removes many objects
-    #[arg(short, long)]
-    pub(crate) yes: bool,
     /// Succeed if an object does not exist
     #[arg(long, alias = "ignore-not-found")]
     pub(crate) allow_missing: bool,
@@ -161,13 +151,8 @@ pub(crate) struct Export {
 pub(crate) struct Rollback {
     /// The revision to go back to [default: undo the change that awaits confirmation]
     pub(crate) revision: Option<u64>,
-    /// Show the plan; change nothing
-    #[arg(long)]
-    pub(crate) dry_run: bool,
     #[command(flatten)]
-    pub(crate) request: RequestId,
-    #[command(flatten)]
-    pub(crate) ownership: Ownership,
+    pub(crate) change: ChangeOptions,
 }
 
 /// Arguments of `confirm`.

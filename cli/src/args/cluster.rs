@@ -43,6 +43,9 @@ pub(crate) enum Cluster {
         /// End it now
         #[arg(long)]
         undo: bool,
+        /// Do not ask on a terminal whether the other gateways are off
+        #[arg(short, long)]
+        yes: bool,
     },
     /// Transfer the leadership to another voter
     TransferLeader {
@@ -70,18 +73,28 @@ pub(crate) enum Cluster {
         file: PathBuf,
     },
     /// Restore the site from a snapshot file
-    Restore {
-        /// The file
-        file: PathBuf,
-        /// Show the plan; change nothing
-        #[arg(long)]
-        dry_run: bool,
-        /// Also change and remove objects that have an owner
-        #[arg(long)]
-        force: bool,
-    },
+    Restore(ClusterRestore),
     /// Compare the replicated state of all members; exit code 12 if they differ
     Hash,
+}
+
+/// Arguments of `cluster restore`.
+#[derive(Debug, Args)]
+pub(crate) struct ClusterRestore {
+    /// The file
+    pub(crate) file: PathBuf,
+    /// Show the plan, with its effect on traffic; change nothing
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Commit-confirmed: roll the restore back after this time unless `sluice confirm` is run
+    #[arg(long, value_parser = super::timeout, value_name = "TIME")]
+    pub(crate) confirm: Option<Duration>,
+    /// Do not ask on a terminal before a restore that stops a VLAN or removes many objects
+    #[arg(short, long)]
+    pub(crate) yes: bool,
+    /// Also change and remove objects that have an owner
+    #[arg(long)]
+    pub(crate) force: bool,
 }
 
 /// A step of a CA rotation.

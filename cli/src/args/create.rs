@@ -13,9 +13,13 @@ use super::objects::{Subject, subject};
     sluice create bridge web vni=5001\n  \
     sluice create accessPorts/p1 bridge=web host=gw-a interface=vm1\n  \
     sluice create vlanLinks/gw/10 bridge=web\n  \
-    sluice create vlans 100-199 vni={vid+10000} labels.tenant=blue\n\n\
+    sluice create vlans 100-199 vni={vid+10000} labels.tenant=blue\n  \
+    sluice create vlans -f vlans.csv --dry-run\n  \
+    sluice create vlans -f netbox.json vni={vid+10000} --owner netbox --prune\n\n\
     `vlans` creates a VLAN link and a bridge for each VID. The bridge is named vlan{vid} unless\n\
-    bridge= says otherwise. With several gateway bridges, write gw/100-199.")]
+    bridge= says otherwise. With several gateway bridges, write gw/100-199.\n\n\
+    `vlans -f` reads CSV with the columns vid, name, vni and description, or NetBox's CSV or JSON.\n\
+    It also updates the VLANs that exist. With several gateway bridges, add gatewayBridge=gw.")]
 pub(crate) struct Create {
     /// The object, such as `bridges/web`, or its kind with the name as the next argument; or `vlans` and a VLAN list
     #[arg(value_name = "KIND/NAME", value_parser = subject, required_unless_present = "file")]
@@ -23,9 +27,12 @@ pub(crate) struct Create {
     /// Keys and values as in the site file
     #[arg(value_name = "KEY=VALUE")]
     pub(crate) assignments: Vec<String>,
-    /// Create all objects of a site document; `-` is stdin; may be repeated
-    #[arg(short, long, value_name = "FILE", conflicts_with_all = ["object", "assignments"])]
+    /// A site document, which may be repeated; after `vlans`, a table of VLANs; `-` is stdin
+    #[arg(short, long, value_name = "FILE")]
     pub(crate) file: Vec<PathBuf>,
+    /// With `vlans -f`: remove your VLANs of that gateway bridge that the table does not list
+    #[arg(long, requires = "file", requires = "object")]
+    pub(crate) prune: bool,
     #[command(flatten)]
     pub(crate) change: ChangeOptions,
 }

@@ -91,7 +91,7 @@ pub(crate) fn translate(mut arguments: Vec<OsString>) -> (Vec<OsString>, Option<
     let translated = words.and_then(|words| {
         let command = Arguments::command();
         let start = command_position(&command, &words)?;
-        Some((start, equivalent(&command, words.get(start..)?)?))
+        Some((start, equivalent(&command, words.get(start..)?, &words)?))
     });
     let Some((start, words)) = translated else { return (arguments, None) };
     let is_known = words.first().is_some_and(|first| first != "show");
@@ -119,12 +119,13 @@ fn command_position(command: &clap::Command, words: &[&str]) -> Option<usize> {
     }
 }
 
-fn equivalent(command: &clap::Command, words: &[&str]) -> Option<Vec<String>> {
+/// Translates `words`, the end of the command line `line`.
+fn equivalent(command: &clap::Command, words: &[&str], line: &[&str]) -> Option<Vec<String>> {
     let is_collection = |word: &str| Kind::ALL.iter().any(|kind| kind.collection() == word);
     match words {
-        [verb, rest @ ..] if is_match("SHow|DISPlay", verb) => Some(show(rest)),
+        [verb, rest @ ..] if is_match("SHow|DISPlay", verb) => Some(show(rest, line)),
         ["clear", rest @ ..] => {
-            let mut flush = CLEAR.iter().find_map(|habit| habit.translate(rest))?;
+            let mut flush = CLEAR.iter().find_map(|habit| habit.translate(rest, line))?;
             let is_scope = |word: &String| FLUSH_SCOPES.iter().any(|name| word.starts_with(name));
             if !flush.iter().any(is_scope) {
                 flush.push("--all".to_owned());
@@ -134,15 +135,15 @@ fn equivalent(command: &clap::Command, words: &[&str]) -> Option<Vec<String>> {
         // `add` would otherwise pass for an abbreviation of `address-table`.
         ["mac", "add" | "del" | "flush" | "history", ..] => Some(prefixed("fdb", words.get(1..)?)),
         [noun, ..] if NOUNS.contains(noun) || is_collection(noun) => {
-            command.find_subcommand(noun).is_none().then(|| show(words))
+            command.find_subcommand(noun).is_none().then(|| show(words, line))
         }
         _ => None,
     }
 }
 
 /// Translates the words after `show`. Unknown ones are left to the command `show`, which lists the known ones.
-fn show(words: &[&str]) -> Vec<String> {
-    if let Some(translated) = SHOW.iter().find_map(|habit| habit.translate(words)) {
+fn show(words: &[&str], line: &[&str]) -> Vec<String> {
+    if let Some(translated) = SHOW.iter().find_map(|habit| habit.translate(words, line)) {
         return translated;
     }
     let is_kind = |word: &str| kind::parse(word.split('/').next().unwrap_or(word)).is_ok();
@@ -158,7 +159,7 @@ fn prefixed(first: &str, rest: &[&str]) -> Vec<String> {
 }
 
 impl Habit {
-    fn translate(&self, words: &[&str]) -> Option<Vec<String>> {
+    fn translate(&self, words: &[&str], line: &[&str]) -> Option<Vec<String>> {
         let mut words = words.iter().copied();
         for pattern in self.pattern.split(' ') {
             words.next().filter(|word| is_match(pattern, word))?;
@@ -168,6 +169,12 @@ impl Habit {
         while let Some(word) = words.next() {
             let keyword = self.keywords.iter().find(|(pattern, _)| is_match(pattern, word));
             match keyword.filter(|_| !is_value).map(|(_, replacement)| *replacement) {
+                // The user's own option wins.
+                Some(option) if has_option(line, option) => {
+                    if option.ends_with('=') {
+                        words.next();
+                    }
+                }
                 Some(option) if option.ends_with('=') => {
                     translated.push(format!("{option}{}", words.next().unwrap_or_default()));
                 }
@@ -178,6 +185,15 @@ impl Habit {
         }
         Some(translated)
     }
+}
+
+/// Whether the command line has the option that `replacement` sets, in any spelling.
+fn has_option(line: &[&str], replacement: &str) -> bool {
+    fn name(word: &str) -> Option<&str> {
+        let long = if word.starts_with("-o") { "output" } else { word.strip_prefix("--")? };
+        long.split('=').next().map(|name| if name == "vlan" { "vid" } else { name })
+    }
+    name(replacement).is_some_and(|wanted| line.iter().any(|word| name(word) == Some(wanted)))
 }
 
 /// Whether `word` is one of the pattern's synonyms, or a long enough abbreviation of one.
@@ -229,6 +245,11 @@ mod tests {
             ("show interfaces trunk", "get trunks"),
             ("show int counters errors", "drops"),
             ("show lldp neighbors detail", "lldp --detail"),
+            ("show interfaces description", "ports -o wide"),
+            ("show interfaces description -o json", "ports -o json"),
+            ("--output=json show vlan detail", "--output=json get vlans"),
+            ("show logging last 5 --limit 9", "events --limit 9"),
+            ("show lldp detail --detail", "lldp --detail"),
             ("sh run", "export"),
             ("sh ver", "version"),
             ("show lacp neighbor", "lags"),

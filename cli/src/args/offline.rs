@@ -8,8 +8,8 @@ use clap::{ArgGroup, Args};
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("what").required(true).args(["name", "list", "markdown"]))]
 pub(crate) struct Explain {
-    /// What to explain: `vlan_unknown`, `SITE_INVALID`, `12`, `trunks.native`, `witness`, ...
-    pub(crate) name: Option<String>,
+    /// What to explain: `vlan_unknown`, `SITE_INVALID`, `12`, `trunks.native`, `gateway bridge`, ...
+    pub(crate) name: Vec<String>,
     /// List everything that can be explained
     #[arg(long)]
     pub(crate) list: bool,

@@ -4,7 +4,7 @@ mod omissions;
 mod prune;
 
 use std::fmt::Write as _;
-use std::io::{self, Write};
+use std::io::{self, IsTerminal as _, Write};
 
 use bridge_model::preflight::truncation::Truncation;
 use bridge_model::site::{self, SiteErrors};
@@ -18,8 +18,8 @@ use tonic::Request;
 
 use super::change::Change;
 use super::check::format_errors;
-use super::confirm::{confirm, is_interactive};
 use super::history::deadline_text;
+use super::plan::{Length, Plan, accept};
 use super::{Document, request};
 use crate::args::{Apply, Diff, Export};
 use crate::client::Client;
@@ -33,7 +33,7 @@ pub(super) async fn apply<W: Write>(
     given: &Apply,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
-    let document = Document::read_sites(&given.file)?;
+    let document = Document::read_sites(client, &given.file).await?;
     let command = ["apply", if given.prune { "--prune" } else { "" }, document.text.as_str()];
     let change = Change::new(client, &given.change, &command).await?;
     if let Some(exit) = change.report_if_repeated(out).await? {
@@ -47,15 +47,18 @@ pub(super) async fn apply<W: Write>(
         expected_revision: given.expected_revision.unwrap_or(0),
         request_id: String::new(),
         confirm_timeout: None,
-        allow_empty: given.consent.allow_empty,
+        allow_empty: given.allow_empty,
         owner: change.owner.clone(),
         force: change.force,
     };
     let plan = call(client, &document, "apply", request::with_long_answer(request.clone())).await?;
-    let omissions = if given.prune { None } else { omissions::find(&plan, &document.text) };
+    let omissions = if given.prune { None } else { omissions::find(&plan, &document) };
+    let length = Length::of(out.format, change.dry_run);
     if change.dry_run {
-        let text =
-            format!("{}nothing was changed (--dry-run)\n", plan_text(&plan, &document, out.colour));
+        let text = format!(
+            "{}nothing was changed (--dry-run)\n",
+            plan_text(&plan, &document, length, out.colour)
+        );
         out.report(&Report { value: &plan, names: objects(&plan), text })?;
         if let Some(omissions) = omissions {
             print_note(&omissions.warning);
@@ -63,16 +66,20 @@ pub(super) async fn apply<W: Write>(
         return Ok(Exit::Ok);
     }
     if out.format.is_text() {
-        out.wrapped(&plan_text(&plan, &document, out.colour))?;
+        out.wrapped(&plan_text(&plan, &document, length, out.colour))?;
     }
-    if let Some(omissions) = omissions {
+    if let Some(omissions) = &omissions {
         print_note(&omissions.warning);
-        if omissions.unbinds && !given.consent.yes && is_interactive() {
-            confirm("This unbinds a port. Apply it?")?;
-        }
     }
-    if given.prune && !given.consent.yes {
-        prune::confirm_large_removal(&plan, &document)?;
+    if change.may_ask {
+        let mut risks = Plan::from(&plan).risks();
+        risks.extend(omissions.filter(|it| it.unbinds).map(|_| "unbinds a port".to_owned()));
+        risks.extend(prune::risk(&plan, &document));
+        if out.format.is_text() && io::stdout().is_terminal() {
+            accept(&risks)?;
+        } else {
+            Plan::from(&plan).review(&risks)?;
+        }
     }
     let id = change.identity.id.clone();
     // Pin the revision, so that the change fails if the displayed plan is out of date.
@@ -101,7 +108,7 @@ pub(super) async fn diff<W: Write>(
     given: &Diff,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
-    let document = Document::read_sites(&given.file)?;
+    let document = Document::read_sites(client, &given.file).await?;
     let request = ApplyRequest {
         document: document.text.clone(),
         source_name: document.name.clone(),
@@ -116,10 +123,10 @@ pub(super) async fn diff<W: Write>(
         force: given.ownership.force,
     };
     let plan = call(client, &document, "compare", request::with_long_answer(request)).await?;
-    let text = plan_text(&plan, &document, out.colour);
+    let text = plan_text(&plan, &document, Length::Whole, out.colour);
     out.report(&Report { value: &plan, names: objects(&plan), text })?;
     if !given.prune
-        && let Some(omissions) = omissions::find(&plan, &document.text)
+        && let Some(omissions) = omissions::find(&plan, &document)
     {
         print_note(&omissions.warning);
     }
@@ -151,7 +158,7 @@ pub(super) async fn export<W: Write>(
     };
     match out.format {
         // The export is already YAML. `apply` accepts the JSON form too.
-        Format::Table | Format::Wide | Format::Yaml => out.raw(&site.document)?,
+        Format::Table | Format::Wide | Format::Yaml | Format::Csv => out.raw(&site.document)?,
         Format::Name => {
             let names = names_in(&site.document)?;
             out.report(&Report { value: &site, names, text: String::new() })?;
@@ -197,7 +204,7 @@ async fn call(
             let count = failure.metadata("mistakes").filter(|_| prune);
             let errors =
                 errors.filter(|it| count.is_none_or(|count| count == it.len().to_string()));
-            Err(errors.map_or(failure, |errors| Failure::Site(format_errors(&errors))))
+            Err(errors.map_or(failure, |errors| document.invalid(&errors)))
         }
         other => other,
     }
@@ -225,7 +232,7 @@ fn objects(answer: &ApplyResponse) -> Vec<String> {
     answer.differences.iter().map(|difference| difference.object.clone()).collect()
 }
 
-fn plan_text(plan: &ApplyResponse, document: &Document, colour: Colour) -> String {
+fn plan_text(plan: &ApplyResponse, document: &Document, length: Length, colour: Colour) -> String {
     if plan.differences.is_empty() {
         let holds_nothing = site::parse(&document.name, &document.text)
             .is_ok_and(|site| site.objects().next().is_none());
@@ -240,7 +247,7 @@ fn plan_text(plan: &ApplyResponse, document: &Document, colour: Colour) -> Strin
         count(plan, Kind::Changed),
         count(plan, Kind::Removed)
     );
-    text + &differences_text(&plan.differences, &plan.notes, colour)
+    text + &Plan::from(plan).text(length, colour)
 }
 
 /// Counts the plan's differences of one kind, including those omitted from its list.

@@ -102,19 +102,7 @@ impl Assignment {
 /// Parses the assignments for one VID of a range, replacing `{vid}` with that VID and `{vid+N}` with the VID plus N.
 pub(super) fn for_vid(texts: &[String], vid: VlanId) -> Result<Vec<Assignment>, Failure> {
     let filled = |text: &String| {
-        let mut parts = text.split("{vid");
-        let mut filled = parts.next().unwrap_or_default().to_owned();
-        for part in parts {
-            let read = part.split_once('}').and_then(|(sum, rest)| match sum {
-                "" => Some((0, rest)),
-                sum => Some((sum.strip_prefix('+')?.parse::<u32>().ok()?, rest)),
-            });
-            let (offset, rest) = read.ok_or_else(|| {
-                Failure::Usage(format!("{}: expected {{vid}} or {{vid+NUMBER}}", Quoted(text)))
-            })?;
-            filled.push_str(&(u64::from(vid.get()) + u64::from(offset)).to_string());
-            filled.push_str(rest);
-        }
+        let filled = site::fill_vid(text, vid).map_err(|why| Failure::Usage(why.to_string()))?;
         Assignment::parse(&filled)
     };
     texts.iter().map(filled).collect()

@@ -1,4 +1,4 @@
-//! The path that every change of the site takes: dry run, commit-confirmed, repetition, and the report of the result.
+//! The path that every change of the site takes: dry run, question, commit-confirmed, repetition, and the report of the result.
 
 use std::fmt::Write as _;
 use std::io::Write;
@@ -6,9 +6,11 @@ use std::io::Write;
 use proto::v1::batch_change_request::step::Step;
 use proto::v1::{BatchChangeRequest, ChangeResponse, UpdateResourceRequest, batch_change_request};
 
-use super::apply::{differences_text, unreachable_hosts_text};
+use super::apply::unreachable_hosts_text;
+use super::confirm::is_interactive;
 use super::history::deadline_text;
 use super::notes;
+use super::plan::{Length, Plan, Precautions};
 use super::request::{self, Identity};
 use crate::args::ChangeOptions;
 use crate::client::Client;
@@ -25,6 +27,16 @@ pub(super) struct Change<'a> {
     pub(super) confirm_timeout: Option<pbjson_types::Duration>,
     pub(super) owner: String,
     pub(super) force: bool,
+    /// Whether there is a user to ask before a risky change.
+    pub(super) may_ask: bool,
+}
+
+/// The fields in which a change differs from the dry run before it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Attempt<'a> {
+    pub(super) identity: &'a Identity,
+    pub(super) validate_only: bool,
+    pub(super) expected_revision: u64,
 }
 
 impl<'a> Change<'a> {
@@ -34,17 +46,15 @@ impl<'a> Change<'a> {
         options: &ChangeOptions,
         command: &[&str],
     ) -> Result<Self, Failure> {
-        let ChangeOptions { dry_run, confirm, request, ownership } = options;
+        let ChangeOptions { dry_run, confirm, yes, request, ownership } = options;
         let flags = format!("{} {}", ownership.force, confirm.unwrap_or_default().as_millis());
         let command = [command, &[flags.as_str()]].concat();
         Ok(Self {
             client,
             identity: Identity::new(request, *dry_run, &command)?,
             dry_run: *dry_run,
-            confirm_timeout: confirm.map(|limit| pbjson_types::Duration {
-                seconds: i64::try_from(limit.as_secs()).unwrap_or(i64::MAX),
-                nanos: i32::try_from(limit.subsec_nanos()).unwrap_or(0),
-            }),
+            confirm_timeout: confirm.map(Into::into),
+            may_ask: !yes && !dry_run && is_interactive(),
             owner: request::owner(client, ownership).await?,
             force: ownership.force,
         })
@@ -69,15 +79,68 @@ impl<'a> Change<'a> {
         task: &str,
         steps: Vec<Step>,
     ) -> Result<ChangeResponse, Failure> {
-        let Self { client, ref identity, dry_run: validate_only, confirm_timeout, force, .. } =
-            *self;
-        if confirm_timeout.is_some() {
-            request::require_release_3(client, "takes --confirm only with `apply`").await?;
+        self.submit_at(0, task, steps).await
+    }
+
+    /// Like [`Self::submit`], for steps that are only right for the site at `revision`.
+    pub(super) async fn submit_at(
+        &self,
+        revision: u64,
+        task: &str,
+        steps: Vec<Step>,
+    ) -> Result<ChangeResponse, Failure> {
+        if self.confirm_timeout.is_some() {
+            request::require_release_3(self.client, "takes --confirm only with `apply`").await?;
         }
+        self.carry_out(revision, None, async |attempt| self.send(attempt, task, &steps).await).await
+    }
+
+    /// Makes the change with `send`, after a dry run if the [`Precautions`] need one.
+    pub(super) async fn carry_out(
+        &self,
+        revision: u64,
+        lack: Option<&'static str>,
+        send: impl AsyncFn(Attempt<'_>) -> Result<ChangeResponse, Failure>,
+    ) -> Result<ChangeResponse, Failure> {
+        let precautions = Precautions { may_ask: self.may_ask, lack };
+        let mut attempt = Attempt {
+            identity: &self.identity,
+            validate_only: self.dry_run,
+            expected_revision: revision,
+        };
+        if self.dry_run || !precautions.need_plan() {
+            return send(attempt).await;
+        }
+        let plan =
+            send(Attempt { identity: &Identity::NONE, validate_only: true, ..attempt }).await?;
+        if precautions.take((&plan).into())? {
+            attempt.expected_revision = plan.revision;
+        }
+        Ok(ChangeResponse { traffic: plan.traffic, ..send(attempt).await? })
+    }
+
+    /// The owner that the change is made as, or an empty text. Only the daemon knows that of the credential.
+    pub(super) async fn acting_owner(&self) -> Result<String, Failure> {
+        let attempt =
+            Attempt { identity: &Identity::NONE, validate_only: true, expected_revision: 0 };
+        let owner = self.send(attempt, "look up the owner", &[]).await?.acting_owner;
+        owner.ok_or_else(|| request::upgrade_required("this member", "cannot prune VLANs"))
+    }
+
+    async fn send(
+        &self,
+        attempt: Attempt<'_>,
+        task: &str,
+        steps: &[Step],
+    ) -> Result<ChangeResponse, Failure> {
+        let Self { client, confirm_timeout, force, .. } = *self;
+        let Attempt { identity, validate_only, expected_revision } = attempt;
         let (request_id, owner) = (identity.id.clone(), self.owner.clone());
         let mut config = client.config();
         // The answer to a single update includes the resulting object.
-        if let [Step::Update(update)] = steps.as_slice() {
+        if let [Step::Update(update)] = steps
+            && expected_revision == 0
+        {
             let request = identity.request(UpdateResourceRequest {
                 request_id,
                 validate_only,
@@ -88,12 +151,13 @@ impl<'a> Change<'a> {
             });
             return identity.call(client, task, Box::pin(config.update_resource(request))).await;
         }
-        let steps = steps.into_iter().map(|step| batch_change_request::Step { step: Some(step) });
+        let steps =
+            steps.iter().map(|step| batch_change_request::Step { step: Some(step.clone()) });
         let request = identity.request(BatchChangeRequest {
             steps: steps.collect(),
             request_id,
             validate_only,
-            expected_revision: 0,
+            expected_revision,
             owner,
             force,
             confirm_timeout,
@@ -101,23 +165,15 @@ impl<'a> Change<'a> {
         identity.call(client, task, Box::pin(config.batch_change(request))).await
     }
 
-    /// Prints the answer, with the notes about unrelated objects collapsed.
+    /// Prints the answer, without the notes about unrelated objects.
     pub(super) fn report<W: Write>(
         &self,
         answer: &ChangeResponse,
         out: &mut Output<W>,
     ) -> Result<Exit, Failure> {
-        self.report_with(answer, &notes::of_change(&answer.notes, &answer.differences), out)
-    }
-
-    /// Prints the answer. Text output shows `notes` instead of the answer's own.
-    pub(super) fn report_with<W: Write>(
-        &self,
-        answer: &ChangeResponse,
-        notes: &[String],
-        out: &mut Output<W>,
-    ) -> Result<Exit, Failure> {
-        let mut text = differences_text(&answer.differences, notes, out.colour);
+        let notes = notes::of_change(&answer.notes, &answer.differences);
+        let plan = Plan { notes: &notes, ..answer.into() };
+        let mut text = plan.text(Length::of(out.format, self.dry_run), out.colour);
         if answer.differences.is_empty() {
             _ = writeln!(text, "no differences: the site is at revision {}", answer.revision);
         } else if self.dry_run {
@@ -154,7 +210,7 @@ impl<'a> Change<'a> {
 pub(super) fn repeated_text(answer: &ChangeResponse, colour: Colour) -> String {
     format!(
         "{}already applied   revision {}   nothing was changed again\n{}",
-        differences_text(&answer.differences, &answer.notes, colour),
+        Plan::from(answer).text(Length::Summary, colour),
         answer.revision,
         deadline_text(answer.confirm_deadline.as_ref())
     )

@@ -1,31 +1,15 @@
 //! Confirmation prompts for irreversible operations.
 
-use std::collections::BTreeMap;
 use std::io::{self, BufRead as _, IsTerminal as _, Write as _};
-
-use bridge_model::text::abridge;
 
 use crate::failure::Failure;
 
 /// Removing at least this many objects asks for confirmation, whatever the size of the site.
 pub(super) const MANY: usize = 10;
-/// Maximum number of objects of each kind listed in a prompt.
-const LISTED_MAX: usize = 5;
 
 /// Whether stdin and stderr are terminals, so that a prompt can be answered.
 pub(super) fn is_interactive() -> bool {
     io::stdin().is_terminal() && io::stderr().is_terminal()
-}
-
-/// Formats resource names as one line per kind, listing the first few names of each kind.
-pub(super) fn listing<'a>(objects: impl Iterator<Item = &'a str>) -> String {
-    let mut by_kind: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for (kind, name) in objects.filter_map(|object| object.split_once('/')) {
-        by_kind.entry(kind).or_default().push(name);
-    }
-    let line =
-        |(kind, names): (&str, Vec<&str>)| format!("  {kind}: {}\n", abridge(names, LISTED_MAX));
-    by_kind.into_iter().map(line).collect::<Vec<_>>().concat()
 }
 
 /// Prompts for a harmless action; an empty answer means yes.
@@ -51,6 +35,6 @@ pub(super) fn confirm(prompt: &str) -> Result<(), Failure> {
     if matches!(answer.trim(), "y" | "Y" | "yes") {
         Ok(())
     } else {
-        Err(refuse("nothing was done"))
+        Err(Failure::Usage("nothing was done".to_owned()))
     }
 }

@@ -1,4 +1,4 @@
-//! `sluice create`: creates objects from the command line or a file. Existing objects are never changed.
+//! `sluice create`: creates objects from the command line or a site document. Existing objects are never changed.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -13,7 +13,7 @@ use serde_json::json;
 use super::assignment::{self, Assignment, for_vid};
 use super::change::Change;
 use super::vlan_range::VlanRange;
-use super::{Document, get};
+use super::{Document, get, import};
 use crate::args::{Create, Listed, Subject, Target};
 use crate::client::Client;
 use crate::exit::Exit;
@@ -27,7 +27,17 @@ pub(super) async fn run<W: Write>(
     given: &Create,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
-    let document = Document::read_sites_if_any(&given.file)?;
+    match given.object.as_ref().filter(|_| !given.file.is_empty()).map(|it| &it.listed) {
+        Some(Ok(Listed::Vlans(None))) => return Box::pin(import::run(client, given, out)).await,
+        Some(_) => {
+            return Err(Failure::Usage(
+                "only `vlans` goes with -f; for a site document, write `sluice create -f FILE`"
+                    .to_owned(),
+            ));
+        }
+        None => {}
+    }
+    let document = Document::read_sites_if_any(client, &given.file).await?;
     let mut command = vec!["create"];
     command.extend(document.iter().map(|document| document.text.as_str()));
     command.extend(given.object.iter().map(|subject| subject.word.as_str()));

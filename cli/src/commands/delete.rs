@@ -9,7 +9,6 @@ use proto::v1::DeleteResourceRequest;
 use proto::v1::batch_change_request::step::Step;
 
 use super::change::Change;
-use super::confirm::{MANY, confirm, is_interactive, listing};
 use super::vlan_range::VlanRange;
 use super::{Document, get};
 use crate::args::Delete;
@@ -38,7 +37,7 @@ pub(super) async fn run<W: Write>(
     given: &Delete,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
-    let document = Document::read_sites_if_any(&given.file)?;
+    let document = Document::read_sites_if_any(client, &given.file).await?;
     let selector = given.selector.as_ref().map(ToString::to_string).unwrap_or_default();
     let mut command = vec!["delete", selector.as_str()];
     command.extend(document.iter().map(|document| document.text.as_str()));
@@ -67,11 +66,6 @@ pub(super) async fn run<W: Write>(
     let Deletions { objects, mut notes } = deletions;
     if let Some(selector) = given.selector.as_ref().filter(|_| objects.is_empty()) {
         notes.push(format!("no object matches {selector}"));
-    }
-    let is_many = objects.len() >= MANY && objects.len() > given.objects.len();
-    if is_many && !given.yes && !change.dry_run && is_interactive() {
-        let names = listing(objects.keys().map(String::as_str));
-        confirm(&format!("This removes {} objects:\n{names}Remove them?", objects.len()))?;
     }
     let step = |(name, etag): (String, String)| {
         let allow_missing = given.allow_missing || Some(&name) == default_failover.as_ref();
@@ -152,12 +146,8 @@ fn vlans(site: &Topology, lists: &[&str], given: &Delete) -> Result<Deletions, F
     }
     let bridges: BTreeSet<&Name> = links.values().map(|link| &link.bridge).collect();
     let staying = site.vlan_links.values().filter(|link| !links.contains_key(&link.key));
-    let used: BTreeSet<&Name> = staying
-        .map(|link| &link.bridge)
-        .chain(site.access_ports.values().map(|port| &port.bridge))
-        .chain(site.static_macs.keys().map(|key| &key.bridge))
-        .chain(site.tunnels.values().flat_map(|tunnel| &tunnel.bridges))
-        .collect();
+    let used: BTreeSet<&Name> =
+        staying.map(|link| &link.bridge).chain(bridges_in_use(site)).collect();
     for bridge in bridges {
         let object = ObjectRef::new(Kind::Bridge, bridge);
         if used.contains(bridge) {
@@ -167,6 +157,13 @@ fn vlans(site: &Topology, lists: &[&str], given: &Delete) -> Result<Deletions, F
         }
     }
     Ok(deletions)
+}
+
+/// The bridges that an object other than a VLAN link refers to.
+pub(super) fn bridges_in_use(site: &Topology) -> impl Iterator<Item = &Name> {
+    (site.access_ports.values().map(|port| &port.bridge))
+        .chain(site.static_macs.keys().map(|key| &key.bridge))
+        .chain(site.tunnels.values().flat_map(|tunnel| &tunnel.bridges))
 }
 
 #[cfg(test)]

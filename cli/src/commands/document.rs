@@ -7,20 +7,21 @@ use std::path::{Path, PathBuf};
 
 use bridge_model::preflight::truncation::{self, Truncation};
 use bridge_model::replicated::Object;
-use bridge_model::site;
-use bridge_model::topology::{ObjectRef, Topology};
+use bridge_model::site::{self, SiteErrors};
+use bridge_model::topology::{Kind, ObjectRef, Topology};
 
-use super::Document;
 use super::check::format_errors;
+use super::{Document, get};
+use crate::client::Client;
 use crate::failure::Failure;
 
 impl Document {
     /// Reads a site document, or converts the output of `sluice get -o yaml` into one.
     pub(super) fn read_site(path: &Path) -> Result<Self, Failure> {
-        let Self { name, text } = Self::read(path)?;
+        let Self { name, text, .. } = Self::read(path)?;
         match resources::to_site(&text) {
-            None => Ok(Self { name, text }),
-            Some(Ok(text)) => Ok(Self { name: format!("{name} (as a site document)"), text }),
+            None => Ok(Self::new(name, text)),
+            Some(Ok(text)) => Ok(Self::new(format!("{name} (as a site document)"), text)),
             Some(Err(why)) => Err(Failure::Site(format!(
                 "{name}: {why}\n  the file has the fields of the API, as `sluice get -o yaml` prints \
                  them; `sluice get --export` prints the keys of the site file"
@@ -29,17 +30,30 @@ impl Document {
     }
 
     /// Reads one site document, or merges several into one.
-    pub(super) fn read_sites(paths: &[PathBuf]) -> Result<Self, Failure> {
-        if let [path] = paths {
-            return Self::read_site(path);
+    pub(super) async fn read_sites(client: &Client, paths: &[PathBuf]) -> Result<Self, Failure> {
+        let mut parts: Vec<_> =
+            paths.iter().map(|path| Self::read_site(path)).collect::<Result<_, _>>()?;
+        if parts.iter().any(|part| part.text.contains("vlans")) {
+            let existing = get::list(client, Kind::GatewayBridge).await?.resources;
+            let names = existing.iter().filter_map(|it| it.name.split_once('/')?.1.parse().ok());
+            let new = parts.iter().flat_map(|part| site::gateway_bridges(&part.text));
+            let gateways: Vec<_> = names.chain(new).collect();
+            for part in &mut parts {
+                part.gateways.clone_from(&gateways);
+            }
         }
-        let parts: Result<Vec<_>, _> = paths.iter().map(|path| Self::read_site(path)).collect();
-        Self::merge(&parts?)
+        match <[Self; 1]>::try_from(parts) {
+            Ok([only]) => Ok(only),
+            Err(parts) => Self::merge(&parts),
+        }
     }
 
     /// Like [`Self::read_sites`], for a command that does not need a file.
-    pub(super) fn read_sites_if_any(paths: &[PathBuf]) -> Result<Option<Self>, Failure> {
-        (!paths.is_empty()).then(|| Self::read_sites(paths)).transpose()
+    pub(super) async fn read_sites_if_any(
+        client: &Client,
+        paths: &[PathBuf],
+    ) -> Result<Option<Self>, Failure> {
+        if paths.is_empty() { Ok(None) } else { Self::read_sites(client, paths).await.map(Some) }
     }
 
     /// Refuses a part that is empty or cut off, because the merged text would hide that from the daemon.
@@ -52,10 +66,7 @@ impl Document {
                 let help = if found.is_empty() { "leave it out" } else { found.help() };
                 return Err(Failure::Site(format!("{name} {found}; {help}")));
             }
-            let site = site::parse_objects(name, &part.text);
-            for object in
-                site.map_err(|errors| Failure::Site(format_errors(&errors)))?.all_objects()
-            {
+            for object in part.site()?.all_objects() {
                 let reference = object.reference();
                 if let Some(first) = sources.insert(reference.clone(), name) {
                     let why = format!("{reference} is in both {first} and {name}: remove one");
@@ -66,13 +77,29 @@ impl Document {
         }
         let names: Vec<_> = parts.iter().map(|part| part.name.as_str()).collect();
         let name = format!("{} (merged)", names.join(", "));
-        Ok(Self { name, text: truncation::export(&merged) })
+        Ok(Self::new(name, truncation::export(&merged)))
+    }
+
+    /// Parses the document, without checking references.
+    pub(super) fn site(&self) -> Result<Topology, Failure> {
+        site::parse_objects_with(&self.name, &self.text, &self.gateways)
+            .map_err(|it| self.invalid(&it))
+    }
+
+    /// The failure for the document's mistakes.
+    pub(super) fn invalid(&self, errors: &SiteErrors) -> Failure {
+        let name = &self.name;
+        Failure::Site(match site::vlan_table::read(&self.text) {
+            Ok(_) => format!(
+                "{name} is a table of VLANs, not a site document\n  import it with `sluice create vlans -f FILE`"
+            ),
+            Err(_) => format_errors(errors),
+        })
     }
 
     /// Parses the document's objects. Fails if there are none.
     pub(super) fn objects(&self) -> Result<Vec<Object>, Failure> {
-        let site = site::parse_objects(&self.name, &self.text);
-        let objects = site.map_err(|errors| Failure::Site(format_errors(&errors)))?.all_objects();
+        let objects = self.site()?.all_objects();
         if objects.is_empty() {
             return Err(Failure::Site(format!("{} holds no object", self.name)));
         }
@@ -85,7 +112,7 @@ mod tests {
     use super::*;
 
     fn merged(first: &str, second: &str) -> Result<Document, Failure> {
-        let part = |name: &str, text: &str| Document { name: name.into(), text: text.into() };
+        let part = |name: &str, text: &str| Document::new(name.into(), text.into());
         Document::merge(&[part("a.yaml", first), part("b.yaml", second)])
     }
 

@@ -11,13 +11,13 @@ use crate::output::{Output, Report, Table};
 
 /// Explains one topic, lists all topics, or prints a generated documentation page.
 pub(super) fn run<W: Write>(given: &Explain, out: &mut Output<W>) -> Result<Exit, Failure> {
-    match (given.markdown, given.name.as_deref()) {
+    match (given.markdown, given.name.as_slice()) {
         (Some(Page::Conditions), _) => out.raw(&conditions())?,
         (Some(Page::DropReasons), _) => out.raw(&drop_reasons())?,
         (Some(Page::ExitCodes), _) => out.raw(&exit::markdown())?,
         (Some(Page::SiteKeys), _) => out.raw(&site_keys())?,
-        (None, None) => list(out)?,
-        (None, Some(name)) => one(name, out)?,
+        (None, []) => list(out)?,
+        (None, words) => one(&words.join(" "), out)?,
     }
     Ok(Exit::Ok)
 }
@@ -41,8 +41,9 @@ fn one<W: Write>(name: &str, out: &mut Output<W>) -> Result<(), Failure> {
         );
         Failure::NotFound { message: format!("no topic is named {name:?}\n  {hint}") }
     })?;
+    found.sort_by_key(|topic| topic.sort != Category::Term);
     let text = found.iter().map(text).collect::<Vec<_>>().join("\n");
-    // If a glossary term has the same name as another topic, text output shows both. JSON and YAML omit the term, to
+    // If a glossary term has the same name as another topic, text output shows both, the term first. JSON and YAML omit the term, to
     // match release 0.1.0.
     if found.iter().any(|topic| topic.sort != Category::Term) {
         found.retain(|topic| topic.sort != Category::Term);

@@ -2,6 +2,7 @@
 
 mod kinds;
 mod vlans;
+pub(super) mod vlans_csv;
 mod watch;
 
 use std::io::Write;

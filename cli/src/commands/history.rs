@@ -1,14 +1,16 @@
-//! `sluice history`, `rollback` and `confirm`: list, undo and confirm changes to the site.
+//! `sluice history`, `undo`, `rollback` and `confirm`: list, undo and confirm changes to the site.
 
 use std::io::Write;
 
 use bridge_model::topology::Kind;
 use pbjson_types::Timestamp;
 use proto::v1::revision_record::Cause;
-use proto::v1::{ConfirmRequest, ListRevisionsRequest, RevisionRecord, RollbackRequest};
+use proto::v1::{
+    ConfirmRequest, ErrorReason, ListRevisionsRequest, RevisionRecord, RollbackRequest,
+};
 
 use super::apply::differences_text;
-use super::change::Change;
+use super::change::{Attempt, Change};
 use super::{request, subject};
 use crate::args::{self, ChangeOptions, Confirm, History, Rollback};
 use crate::client::Client;
@@ -127,28 +129,53 @@ pub(super) async fn rollback<W: Write>(
     given: &Rollback,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
-    let options = ChangeOptions {
-        dry_run: given.dry_run,
-        confirm: None,
-        request: given.request.clone(),
-        ownership: given.ownership.clone(),
-    };
     let to_revision = given.revision.unwrap_or(0);
-    let change = Change::new(client, &options, &["rollback", &to_revision.to_string()]).await?;
+    let change =
+        Change::new(client, &given.change, &["rollback", &to_revision.to_string()]).await?;
+    go_back(client, &change, RollbackRequest { to_revision, ..Default::default() }, out).await
+}
+
+/// Undoes the last change of the caller's owner.
+pub(super) async fn undo<W: Write>(
+    client: &Client,
+    given: &ChangeOptions,
+    out: &mut Output<W>,
+) -> Result<Exit, Failure> {
+    let change = Change::new(client, given, &["undo"]).await?;
+    let target = RollbackRequest { last_change: true, ..Default::default() };
+    go_back(client, &change, target, out).await.map_err(|failure| match failure.reason() {
+        // An older release takes the request for a bare `rollback`.
+        Some(ErrorReason::NothingToConfirm) if failure.metadata("revision").is_none() => {
+            request::upgrade_required("this member", "has only `sluice rollback REVISION`")
+        }
+        _ => failure,
+    })
+}
+
+async fn go_back<W: Write>(
+    client: &Client,
+    change: &Change<'_>,
+    target: RollbackRequest,
+    out: &mut Output<W>,
+) -> Result<Exit, Failure> {
     if let Some(exit) = change.report_if_repeated(out).await? {
         return Ok(exit);
     }
-    let request = change.identity.request(RollbackRequest {
-        to_revision,
-        request_id: change.identity.id.clone(),
-        validate_only: change.dry_run,
-        expected_revision: 0,
-        owner: change.owner.clone(),
-        force: change.force,
+    let lack = change.confirm_timeout.map(|_| "takes no --confirm for a rollback");
+    let answer = change.carry_out(0, lack, async |attempt| {
+        let Attempt { identity, validate_only, expected_revision } = attempt;
+        let request = identity.request(RollbackRequest {
+            request_id: identity.id.clone(),
+            validate_only,
+            expected_revision,
+            owner: change.owner.clone(),
+            force: change.force,
+            confirm_timeout: change.confirm_timeout,
+            ..target.clone()
+        });
+        identity.call(client, "roll back", Box::pin(client.config().rollback(request))).await
     });
-    let mut config = client.config();
-    let answer = change.identity.call(client, "roll back", config.rollback(request)).await?;
-    change.report_with(&answer, &answer.notes, out)
+    change.report(&answer.await?, out)
 }
 
 /// Confirms the change that awaits confirmation.

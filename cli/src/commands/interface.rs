@@ -44,7 +44,7 @@ async fn add<W: Write>(
         ..Default::default()
     };
     let task = if let Some(path) = &given.file {
-        let Document { name, text } = Document::read(path)?;
+        let Document { name, text, .. } = Document::read(path)?;
         (request.source_name, request.document) = (name, text);
         format!("add the interfaces of {}", request.source_name)
     } else {

@@ -27,12 +27,14 @@ mod history;
 mod host;
 mod host_setup;
 mod hosts;
+mod import;
 mod interface;
 mod lags;
 mod lldp;
 mod notes;
 mod offline;
 mod ping;
+mod plan;
 mod port_host;
 mod ports;
 mod ready;
@@ -48,6 +50,7 @@ mod trace;
 mod tunnels;
 mod underlay;
 mod version;
+mod vlan_names;
 mod vlan_range;
 mod wait;
 
@@ -55,12 +58,13 @@ use std::io::{self, Read, Write};
 use std::path::Path;
 
 use bridge_model::text::Quoted;
+use bridge_model::types::Name;
 
-use crate::args::{Arguments, Command, Drill, Global, Host, habits};
+use crate::args::{Arguments, Command, Drill, Get, Global, Host, Listed, habits};
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::Output;
+use crate::output::{Format, Output};
 
 /// Maximum size of an input document, equal to the API's limit.
 const DOCUMENT_BYTES_MAX: u64 = bridge_model::preflight::capacity::DOCUMENT_BYTES as u64;
@@ -68,6 +72,14 @@ const DOCUMENT_BYTES_MAX: u64 = bridge_model::preflight::capacity::DOCUMENT_BYTE
 /// Dispatches the parsed command.
 pub(crate) fn run<W: Write>(arguments: Arguments, mut output: Output<W>) -> Result<Exit, Failure> {
     let out = &mut output;
+    let has_csv = matches!(
+        arguments.command,
+        Command::Get(Get { kind: Listed::Vlans(_), watch: false, export: false, .. })
+    );
+    if out.format == Format::Csv && !has_csv {
+        let why = "only `sluice get vlans` has -o csv, without --watch and --export: use -o json";
+        return Err(Failure::Usage(why.to_owned()));
+    }
     match arguments.command {
         Command::Explain(given) => explain::run(&given, out),
         Command::Show { words } => Err(Failure::Usage(format!(
@@ -132,6 +144,7 @@ async fn run_online<W: Write>(
         Command::Delete(given) => delete::run(&client, &given, out).await,
         Command::History(given) => history::history(&client, &given, out).await,
         Command::Rollback(given) => history::rollback(&client, &given, out).await,
+        Command::Undo(given) => history::undo(&client, &given, out).await,
         Command::Confirm(given) => history::confirm(&client, &given, out).await,
         Command::Drain(given) => redundancy::drain(&client, given, out).await,
         Command::Undrain(given) => redundancy::undrain(&client, given, out).await,
@@ -154,9 +167,15 @@ async fn run_online<W: Write>(
 struct Document {
     name: String,
     text: String,
+    /// The gateway bridges outside the document, which its `vlans` may rely on.
+    gateways: Vec<Name>,
 }
 
 impl Document {
+    const fn new(name: String, text: String) -> Self {
+        Self { name, text, gateways: Vec::new() }
+    }
+
     /// Reads `path`; `-` is stdin.
     fn read(path: &Path) -> Result<Self, Failure> {
         let fail = |source| Failure::Read { path: path.to_owned(), source };
@@ -184,6 +203,6 @@ impl Document {
             if path == Path::new("-") { "stdin".to_owned() } else { path.display().to_string() };
         let text = bridge_model::text::decode(&bytes)
             .map_err(|why| Failure::NotText { path: path.to_owned(), why })?;
-        Ok(Self { name, text })
+        Ok(Self::new(name, text))
     }
 }

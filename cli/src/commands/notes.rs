@@ -6,10 +6,11 @@ use proto::v1::Difference;
 
 use crate::kind::Kind;
 
-/// Returns the notes that concern the changed objects, plus one line that counts the other notes.
+/// Returns the notes that concern the changed objects. If the change may have caused others, one line counts those.
 pub(super) fn of_change(notes: &[String], differences: &[Difference]) -> Vec<String> {
     let touched: HashSet<&str> = differences.iter().map(|it| it.object.as_str()).collect();
-    let words: HashSet<&str> = differences.iter().flat_map(|it| it.text.split(' ')).collect();
+    let words: HashSet<&str> =
+        differences.iter().flat_map(|it| it.text.split([' ', ','])).collect();
     let touches_trunk = touched.iter().any(|object| object.starts_with("trunks/"));
     let mut shown = Vec::new();
     let mut folded = 0_usize;
@@ -32,9 +33,16 @@ pub(super) fn of_change(notes: &[String], differences: &[Difference]) -> Vec<Str
             folded = folded.saturating_add(count);
         }
     }
+    let is_local = |object: &&str| {
+        let kinds = [Kind::Bridge, Kind::VlanLink, Kind::AccessPort, Kind::StaticMac, Kind::Trunk];
+        kinds.iter().any(|kind| object.starts_with(kind.collection()))
+    };
     // A summary line for a single note would save no space.
     if folded < 2 {
         return notes.to_vec();
+    }
+    if touched.iter().all(is_local) {
+        return shown;
     }
     shown.push(format!(
         "{folded} notes are about other objects; see `sluice status` and \
@@ -79,12 +87,10 @@ mod tests {
     }
 
     #[test]
-    fn unrelated_notes_are_collapsed_into_a_count() {
-        let lines = shown("~ bridges/a vni none -> 5");
-
-        assert_eq!(lines[..2], [NOTES[0], NOTES[4]]);
-        assert!(lines[2].starts_with("7 notes are about other objects"), "{lines:?}");
-        assert_eq!(lines.len(), 3);
+    fn notes_on_other_objects_are_counted_only_if_the_change_may_have_caused_them() {
+        assert_eq!(shown("~ bridges/a vni none -> 5"), [NOTES[0], NOTES[4]]);
+        let lines = shown("- tunnelZones/dc");
+        assert!(lines[1].starts_with("8 notes are about other objects"), "{lines:?}");
     }
 
     #[test]

@@ -124,7 +124,7 @@ pub(super) async fn undrain<W: Write>(
     } else {
         format!(
             "{name} may forward again. It takes VLANs without a forwarder at once, and others when \
-             their host fails or is drained: there is no fail-back\n"
+             their host fails or is drained, or when you run `sluice rebalance`\n"
         )
     };
     for note in &answer.notes {

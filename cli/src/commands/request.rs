@@ -37,6 +37,9 @@ impl Identity {
         Ok(Self { id, is_given, fingerprint: fingerprint(command) })
     }
 
+    /// The identity of a dry run.
+    pub(super) const NONE: Self = Self { id: String::new(), is_given: false, fingerprint: 0 };
+
     /// Takes a new id, for another attempt after a refusal.
     pub(super) fn renew(&mut self) -> Result<(), Failure> {
         if !self.id.is_empty() {
@@ -113,9 +116,14 @@ pub(super) async fn require_release_3(client: &Client, lack: &str) -> Result<(),
     if own.is_some_and(|own| LogVersion::from_wire(own.supported_log_version) >= LogVersion::V3) {
         return Ok(());
     }
-    let message = format!("{} {lack}: upgrade it", cluster.member);
+    Err(upgrade_required(&cluster.member, lack))
+}
+
+/// The failure for a member whose release is too old. `lack` says what it cannot do.
+pub(super) fn upgrade_required(member: &str, lack: &str) -> Failure {
+    let message = format!("{member} {lack}: upgrade it");
     let status = Status::from(proto::failure::Failure::new(ErrorReason::UpgradeRequired, message));
-    Err(Failure::Api { task: task.to_owned(), status: status.into() })
+    Failure::Api { task: "check the daemon's release".to_owned(), status: status.into() }
 }
 
 /// Wraps `message` in a request that allows the largest response this client can receive.

@@ -147,7 +147,7 @@ fn update_mask(assignments: &[Assignment], current: &Object, changed: &Object) -
 }
 
 /// Returns `current` with the assignments applied.
-fn assign(current: &Object, assignments: &[Assignment]) -> Result<Object, Failure> {
+pub(super) fn assign(current: &Object, assignments: &[Assignment]) -> Result<Object, Failure> {
     let reference = current.reference();
     let mut alone = Topology::default();
     alone.put(current.clone());

@@ -20,19 +20,7 @@ impl VlanRange {
             return Ok(Self { gateway_bridge: existing(gateway_bridge, site)?, vids: vids(list)? });
         }
         let vids = vids(text)?;
-        let all: Vec<&Name> = site.gateway_bridges.keys().collect();
-        match all.as_slice() {
-            [only] => Ok(Self { gateway_bridge: (*only).clone(), vids }),
-            [first, ..] => Err(Failure::Usage(format!(
-                "the site has {} gateway bridges: name one, as in {first}/{vids}",
-                all.len()
-            ))),
-            [] => Err(Failure::NotFound {
-                message: "the site has no gateway bridge\n  \
-                          create one with `sluice create gatewayBridge gw`"
-                    .to_owned(),
-            }),
-        }
+        Ok(Self { gateway_bridge: only(site, |first| format!("{first}/{vids}"))?, vids })
     }
 
     /// Parses a VLAN link name that contains a range, such as `gw/100-199`; `None` if it names a single link.
@@ -45,6 +33,22 @@ impl VlanRange {
     /// Returns the key of the VLAN link for `vid`.
     pub(super) fn link(&self, vid: VlanId) -> LinkKey {
         LinkKey { gateway_bridge: self.gateway_bridge.clone(), vid, inner_vid: None }
+    }
+}
+
+/// Returns the site's only gateway bridge. If there are several, `example` shows how to name one.
+pub(super) fn only(site: &Topology, example: impl Fn(&Name) -> String) -> Result<Name, Failure> {
+    match (site.gateway_bridges.keys().next(), site.gateway_bridges.len()) {
+        (Some(only), 1) => Ok(only.clone()),
+        (Some(first), count) => Err(Failure::Usage(format!(
+            "the site has {count} gateway bridges: name one, as in {}",
+            example(first)
+        ))),
+        (None, _) => Err(Failure::NotFound {
+            message: "the site has no gateway bridge\n  \
+                      create one with `sluice create gatewayBridge gw`"
+                .to_owned(),
+        }),
     }
 }
 

@@ -81,7 +81,7 @@ pub(super) const fn error(reason: ErrorReason) -> Option<(&'static str, &'static
             "Update it instead, or choose another name. Leave another owner's object to that owner, or use --force.",
         ),
         ErrorReason::RevisionCompacted => (
-            "The revision is no longer in the history.",
+            "The history has no such revision: it is too old, or the number falls into a gap between two changes.",
             "See `sluice history` for the revisions that are kept. A watch has to start again with a listing (revision 0).",
         ),
         ErrorReason::TrialPending => (

@@ -1,10 +1,11 @@
-//! The terms of `sluice explain`, read from the manual's glossary.
+//! The terms of `sluice explain`, read from the manual's glossary and its table of objects.
 
 use std::sync::LazyLock;
 
 use super::{Category, Topic};
 
-const PAGE: &str = include_str!("../../../docs/glossary.md");
+const PAGES: [&str; 2] =
+    [include_str!("../../../docs/concepts.md"), include_str!("../../../docs/glossary.md")];
 
 /// Alternative names, each with the term that it stands for.
 const ALIASES: &[(&str, &str)] = &[
@@ -21,9 +22,12 @@ const ALIASES: &[(&str, &str)] = &[
     ("station", "end-host"),
 ];
 
-/// The rows of the glossary table: each term, and its meaning as plain text.
+/// The rows of each page's first table: each term, and its meaning as plain text.
 static ROWS: LazyLock<Vec<(&str, String)>> = LazyLock::new(|| {
-    let rows = PAGE.lines().skip_while(|line| !line.starts_with("|--")).skip(1);
+    let rows = PAGES.into_iter().flat_map(|page| {
+        let rows = page.lines().skip_while(|line| !line.starts_with("|--")).skip(1);
+        rows.take_while(|line| line.starts_with('|'))
+    });
     rows.filter_map(|row| {
         let mut cells = row.split('|').skip(1).map(str::trim);
         Some((cells.next()?, to_sentence(cells.next()?)))
@@ -60,10 +64,10 @@ pub(super) fn topics() -> impl Iterator<Item = Topic> {
     })
 }
 
-/// Whether `asked` names `term` or an alias of it, in any case and with `-`, `_` or a space between
+/// Whether `asked` names `term` or an alias of it, in any case and with `-`, `_`, a space or nothing between
 /// its words.
 pub(super) fn is_named(term: &str, asked: &str) -> bool {
-    let plain = |name: &str| name.replace(['-', '_'], " ").to_ascii_lowercase();
+    let plain = |name: &str| name.replace(['-', '_', ' '], "").to_ascii_lowercase();
     let asked = plain(asked);
     plain(term) == asked || ALIASES.iter().any(|(alias, of)| *of == term && plain(alias) == asked)
 }
@@ -80,6 +84,15 @@ mod tests {
         {
             let found = find(asked).unwrap();
             assert_eq!((found[0].name.as_str(), found[0].sort), (name, Category::Term));
+        }
+    }
+
+    #[test]
+    fn explain_knows_the_concepts() {
+        for asked in
+            ["vlan", "bridge", "trunk", "gateway bridge", "vlanLink", "access-port", "cluster"]
+        {
+            assert!(find(asked).unwrap().iter().any(|it| it.sort == Category::Term), "{asked}");
         }
     }
 

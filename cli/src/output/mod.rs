@@ -38,6 +38,8 @@ pub(crate) enum Format {
     Json,
     /// YAML with the same content as JSON.
     Yaml,
+    /// For `get vlans`: a table for spreadsheets, which `create vlans -f` reads.
+    Csv,
 }
 
 impl Format {
@@ -127,7 +129,7 @@ impl<W: Write> Output<W> {
     /// Writes a report in the format that was asked for.
     pub(crate) fn report<T: Serialize>(&mut self, report: &Report<'_, T>) -> Result<(), Failure> {
         let text = match self.format {
-            Format::Table | Format::Wide => return self.wrapped(&report.text),
+            Format::Table | Format::Wide | Format::Csv => return self.wrapped(&report.text),
             Format::Name => lines(&report.names),
             Format::Json => json(report.value)?,
             Format::Yaml => yaml(report.value)?,
@@ -145,7 +147,7 @@ impl<W: Write> Output<W> {
                 self.raw(&(escape_json(&line) + "\n"))
             }
             Format::Yaml => self.raw("---\n").and_then(|()| self.report(report)),
-            Format::Table | Format::Wide | Format::Name => self.report(report),
+            Format::Table | Format::Wide | Format::Name | Format::Csv => self.report(report),
         }
     }
 

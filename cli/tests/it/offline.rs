@@ -100,7 +100,7 @@ fn explain_suggests_closest_topic() {
 #[test]
 fn unknown_command_suggests_closest_command() {
     for (given, meant) in
-        [("stauts", "status"), ("drop", "drops"), ("aply", "apply"), ("undo", "rollback")]
+        [("stauts", "status"), ("drop", "drops"), ("aply", "apply"), ("revert", "undo")]
     {
         let outcome = run(&[given]);
         assert_eq!(outcome.code, 2);

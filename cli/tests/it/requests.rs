@@ -31,6 +31,16 @@ fn owner_or_limit_is_not_sent_to_a_daemon_that_would_ignore_it() {
 }
 
 #[test]
+fn timed_rollback_is_not_sent_to_a_daemon_that_would_ignore_the_timer() {
+    let daemon = Daemon::start(Mode::Healthy);
+
+    let outcome = daemon.run(&["rollback", "41", "--confirm", "5m"]);
+
+    assert!(outcome.stderr.contains("takes no --confirm"), "{}", outcome.stderr);
+    assert!(daemon.requests().iter().all(|request| request.contains("validate_only: true")));
+}
+
+#[test]
 fn every_filter_of_fdb_show_reaches_the_daemon() {
     let requests = requests_of(&[
         "fdb",

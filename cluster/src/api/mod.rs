@@ -152,6 +152,11 @@ pub trait LocalHost: std::fmt::Debug + Send + Sync + 'static {
         HostLinks::default()
     }
 
+    /// Returns this host's working interfaces and its numbers of MACs. A witness has neither.
+    fn activity(&self) -> Option<v1::HostActivity> {
+        None
+    }
+
     /// Returns the effective MTU of `bridge`, if it uses tunnels on this host.
     fn effective_mtu(&self, bridge: &Name) -> Option<u32>;
 }

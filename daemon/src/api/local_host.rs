@@ -16,7 +16,7 @@ use proto::v1;
 use proto::v1::ErrorReason;
 
 use crate::api::service::condition;
-use crate::api::{change_notes, forwarding};
+use crate::api::{activity, change_notes, forwarding};
 use crate::control::{ControlHandle, EditCheck, SiteSource, errors};
 use crate::drivers::failover::LeaseKeeper;
 use crate::drivers::site_store::SiteStore;
@@ -232,6 +232,10 @@ impl LocalHost for Local {
 
     fn examine_links(&self, links: &[LinkKey]) -> HostLinks {
         forwarding::examine_links(&self.shared, &self.leases, links)
+    }
+
+    fn activity(&self) -> Option<v1::HostActivity> {
+        Some(activity::read(&self.shared))
     }
 
     fn effective_mtu(&self, bridge: &Name) -> Option<u32> {

@@ -1,6 +1,7 @@
 //! Serves the cluster's and the gateway's API services on the local socket and, if the node file enables it, on a
 //! remote address.
 
+mod activity;
 mod change_notes;
 pub mod cluster_agent;
 pub mod forwarding;

@@ -44,7 +44,8 @@ impl From<&Refusal> for Failure {
             Refusal::NothingOnTrial(revision) => {
                 failure(ErrorReason::NothingToConfirm).with("revision", revision)
             }
-            Refusal::RevisionUnknown { oldest, newest, .. } => {
+            Refusal::RevisionUnknown { oldest, newest, .. }
+            | Refusal::RevisionSkipped { oldest, newest, .. } => {
                 let failure = failure(ErrorReason::RevisionCompacted);
                 failure.with("oldest", oldest).with("newest", newest)
             }

@@ -87,7 +87,8 @@ fn vid(raw: u16) -> VlanId {
 fn site_file_keys_match_the_protobuf_fields() {
     use std::collections::BTreeSet;
 
-    for section in site::reference() {
+    // `vlans` is only a short form of bridges and VLAN links.
+    for section in site::reference().into_iter().filter(|section| section.name != "vlans") {
         let singular = section.name.trim_end_matches('s');
         let resource = proto::messages::fields("sluice.v1.Resource");
         let spec = resource.iter().find(|field| field.json == singular).unwrap();

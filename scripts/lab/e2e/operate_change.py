@@ -207,7 +207,7 @@ def _ranges(me: _Operator) -> None:
     me.expect("delete vlanLinks/gw/100-109", "- vlanLinks/gw/109")
     me.expect("create vlanLinks/gw/100-109 bridge=vlan{vid}", "+ vlanLinks/gw/109 bridge vlan109")
     me.expect(f"delete vlans {VID} --dry-run", "bridges/web stays")
-    me.expect("delete vlans 100-199", "- bridges/vlan199")
+    me.expect("delete vlans 100-199", "removes 100 bridges")
     me.report.check("deleting the range restores the site", me.run("export").stdout == site, me.run("export").stdout)
 
 

@@ -56,11 +56,11 @@ fn linked_vids(site: &Topology, trunk: &TrunkPort) -> VlanSet {
     site.linked_vids(&trunk.gateway_bridge).intersection(&site.carried_vids(trunk))
 }
 
-/// The subset of [`linked_vids`] that the trunk also allowed in `before`, on the same gateway bridge and attachment.
+/// The subset of [`linked_vids`] that the trunk also allowed in `before`, on the same gateway bridge and host.
 fn kept_vids(before: &Topology, site: &Topology, trunk: &TrunkPort) -> VlanSet {
     let old = before.trunks.get(&trunk.name);
     old.filter(|old| old.gateway_bridge == trunk.gateway_bridge)
-        .filter(|old| old.attachment == trunk.attachment)
+        .filter(|old| old.attachment == trunk.attachment || share_host(site, old, trunk))
         .map(|old| linked_vids(site, old).intersection(&linked_vids(site, trunk)))
         .unwrap_or_default()
 }
@@ -126,6 +126,7 @@ vlanLinks:
         check("lease", "", "gatewayBridge: gw", None);
         check("lease", HERE, &format!("{HERE}, lldp: false"), None);
         check("lease", HERE, "", None);
+        check("lease", THERE, &THERE.replace("vm", "eht1"), None);
         check("stp-transparent", "", HERE, None);
     }
 

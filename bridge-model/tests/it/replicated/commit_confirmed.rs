@@ -162,7 +162,11 @@ fn rollback_to_unknown_revision_is_refused() {
         let refusal = cluster.refused(rollback(Revision(wrong)));
         let (revision, oldest) = (Revision(wrong), Revision(0));
         let newest = cluster.state.revision;
-        let unknown = Refusal::RevisionUnknown { revision, oldest, newest };
+        let unknown = if wrong == 2 {
+            Refusal::RevisionSkipped { revision, earlier: Revision(1), oldest, newest }
+        } else {
+            Refusal::RevisionUnknown { revision, oldest, newest }
+        };
         assert_eq!(
             (refusal, site_at(&cluster.state, Revision(wrong))),
             (unknown.clone(), Err(unknown))

@@ -9,6 +9,8 @@ use bridge_model::site;
 use proto::v1::difference::Kind;
 use proto::v1::{ApplyResponse, FieldDifference};
 
+use super::super::Document;
+
 /// Maximum number of objects listed in the warning.
 const LISTED_MAX: usize = 10;
 
@@ -22,10 +24,10 @@ pub(super) struct Omissions {
 }
 
 /// Finds the keys reset by omission. Returns `None` if the document sets every key that the plan changes.
-pub(super) fn find(plan: &ApplyResponse, document: &str) -> Option<Omissions> {
+pub(super) fn find(plan: &ApplyResponse, document: &Document) -> Option<Omissions> {
     let changed = || plan.differences.iter().filter(|found| found.kind() == Kind::Changed);
     changed().next()?;
-    let written = site::written_keys(document);
+    let written = site::written_keys(&document.text, &document.gateways);
     let (mut lines, mut unbinds) = (Vec::new(), false);
     for difference in changed() {
         let object = proto::resource::object("object", &difference.object).ok();
@@ -81,7 +83,10 @@ mod tests {
         let site = |keys: &str| site::parse_objects("test", &trunk(keys)).unwrap();
         let differences = site("host: h, interface: e, native: 5").diff(&site(keys));
         let differences = differences.iter().map(Into::into).collect();
-        find(&ApplyResponse { differences, ..ApplyResponse::default() }, &trunk(keys))
+        find(
+            &ApplyResponse { differences, ..ApplyResponse::default() },
+            &Document::new(String::new(), trunk(keys)),
+        )
     }
 
     #[test]

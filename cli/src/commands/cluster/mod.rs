@@ -8,6 +8,7 @@ mod state;
 
 use std::io::Write;
 
+use super::confirm::{confirm, is_interactive};
 use crate::args::Cluster;
 use crate::client::Client;
 use crate::exit::Exit;
@@ -25,7 +26,14 @@ pub(super) async fn run<W: Write>(
         Cluster::Init => members::init(client, out).await,
         Cluster::Join(given) => members::join(client, given, out).await,
         Cluster::Remove { name, yes } => members::remove(client, name, yes, out).await,
-        Cluster::ForwardAlone { undo } => super::redundancy::forward_alone(client, undo, out).await,
+        Cluster::ForwardAlone { undo, yes } => {
+            if !undo && !yes && is_interactive() {
+                confirm(
+                    "If another gateway still runs and cannot be heard, both will forward the same VLANs.\nAre the other gateways off?",
+                )?;
+            }
+            super::redundancy::forward_alone(client, undo, out).await
+        }
         Cluster::TransferLeader { to } => members::transfer(client, to, out).await,
         Cluster::Token(given) => secrets::token(client, &given, out).await,
         Cluster::Tokens => secrets::tokens(client, out).await,
@@ -40,9 +48,7 @@ pub(super) async fn run<W: Write>(
             ca::rotate(client, step.to_api(), out).await
         }
         Cluster::Snapshot { file } => state::snapshot(client, &file, out).await,
-        Cluster::Restore { file, dry_run, force } => {
-            restore::run(client, &file, restore::Options { dry_run, force }, out).await
-        }
+        Cluster::Restore(given) => restore::run(client, &given, out).await,
         Cluster::Hash => state::hash(client, out).await,
     }
 }

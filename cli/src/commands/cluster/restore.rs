@@ -9,9 +9,12 @@ use proto::limits::SNAPSHOT_BYTES;
 use proto::v1::{RestoreResponse, SnapshotChunk};
 use tokio_stream::StreamExt as _;
 
-use super::super::apply::differences_text;
+use super::super::confirm::is_interactive;
+use super::super::history::deadline_text;
+use super::super::plan::{Length, Plan, Precautions};
 use super::super::{DOCUMENT_BYTES_MAX, request};
 use super::state::DIGEST_BYTES;
+use crate::args::ClusterRestore;
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
@@ -20,29 +23,37 @@ use crate::output::{Output, Progress, Report, byte_size};
 /// Size of one chunk of an uploaded snapshot.
 const CHUNK_BYTES: usize = 256 << 10;
 
-/// The flags of the command.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Options {
-    pub(super) dry_run: bool,
-    pub(super) force: bool,
-}
-
 /// Restores the site, and lists what has changed.
 pub(super) async fn run<W: Write>(
     client: &Client,
-    file: &Path,
-    options: Options,
+    given: &ClusterRestore,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
-    let content = read(file)?;
-    let task = format!("restore {}", file.display());
+    let content = read(&given.file)?;
+    let task = format!("restore {}", given.file.display());
+    let mut options = SnapshotChunk {
+        validate_only: given.dry_run,
+        force: given.force,
+        confirm_timeout: given.confirm.map(Into::into),
+        ..SnapshotChunk::default()
+    };
+    let lack = given.confirm.map(|_| "takes no --confirm for a restore");
+    let precautions = Precautions { may_ask: !given.yes && is_interactive(), lack };
+    if !given.dry_run && precautions.need_plan() {
+        let dry_run = SnapshotChunk { validate_only: true, ..options.clone() };
+        let plan = send(client, &task, &content, dry_run).await?;
+        if precautions.take((&plan).into())? {
+            options.expected_revision = plan.revision;
+        }
+    }
     let answer = send(client, &task, &content, options).await?;
-    let list = differences_text(&answer.changes, &answer.notes, out.colour);
+    let list = Plan::from(&answer).text(Length::of(out.format, given.dry_run), out.colour);
     let (revision, objects) = (answer.revision, objects(&answer));
-    let text = if options.dry_run {
+    let text = if given.dry_run {
         format!("{list}{objects} would change; nothing was changed (--dry-run)\n")
     } else {
-        format!("{list}restored   revision {revision}   {objects} changed\n")
+        let deadline = deadline_text(answer.confirm_deadline.as_ref());
+        format!("{list}restored   revision {revision}   {objects} changed\n{deadline}")
     };
     out.report(&Report { value: &answer, names: vec![revision.to_string()], text })?;
     Ok(Exit::Ok)
@@ -80,23 +91,19 @@ fn is_site_document(content: &[u8]) -> bool {
     content.len() as u64 <= DOCUMENT_BYTES_MAX && text::decode(content).is_ok_and(has_objects)
 }
 
+/// Uploads the snapshot. Its last chunk has the fields of `options`.
 async fn send(
     client: &Client,
     task: &str,
     content: &[u8],
-    options: Options,
+    options: SnapshotChunk,
 ) -> Result<RestoreResponse, Failure> {
     let (data, digest) = content.split_at(content.len().saturating_sub(DIGEST_BYTES));
     let mut chunks: Vec<SnapshotChunk> = data
         .chunks(CHUNK_BYTES)
         .map(|data| SnapshotChunk { data: data.to_vec().into(), ..SnapshotChunk::default() })
         .collect();
-    chunks.push(SnapshotChunk {
-        sha256: digest.to_vec().into(),
-        validate_only: options.dry_run,
-        force: options.force,
-        ..SnapshotChunk::default()
-    });
+    chunks.push(SnapshotChunk { sha256: digest.to_vec().into(), ..options });
     let mut service = client.cluster();
     let progress = Progress::start(task);
     let sent = progress.transfer(data.len());

@@ -83,6 +83,9 @@ pub(super) async fn run<W: Write>(
 ) -> Result<Exit, Failure> {
     let Site { topology: site, revision } = whole_site(client).await?;
     let links = select_links(&site, list, &Criteria::of(Kind::VlanLink, given)?)?;
+    if out.format == Format::Csv {
+        return super::vlans_csv::print(&site, &links, out);
+    }
     if given.export {
         let names = links.iter().flat_map(|link| [bridge_of(link), reference(link)]);
         return export(names.filter_map(|name| site.object(&name)), out);

@@ -1,9 +1,11 @@
 //! Backup and restore: streams the replicated state out as a snapshot, and reads one back.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bridge_model::replicated::{Action, Answer, Author, Changed, Refusal, Replicated};
 use bridge_model::topology::Topology;
+use bridge_model::types::Revision;
 use prost::Name as _;
 use proto::failure::Failure;
 use proto::limits::SNAPSHOT_BYTES;
@@ -14,8 +16,10 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::super::config::{Reach, SizeBudget, check_capacity, notes_of_other_hosts};
-use super::super::{Backend, LocalHost};
+use super::super::config::{
+    Back, Reach, SizeBudget, check_capacity, confirm_timeout, notes_of_other_hosts, predict_traffic,
+};
+use super::super::{Backend, LocalHost, wire};
 use crate::intake::{DECODED_STATE_BYTES, decoded_size};
 
 /// Maximum chunk size, in bytes.
@@ -51,6 +55,8 @@ pub(super) struct Collected {
     site: Arc<Topology>,
     validate_only: bool,
     force: bool,
+    timeout: Option<Duration>,
+    expected: Option<Revision>,
 }
 
 fn invalid(why: impl std::fmt::Display) -> Failure {
@@ -65,6 +71,7 @@ pub(super) async fn collect(
     let mut bytes = Vec::new();
     let mut digest = None;
     let (mut validate_only, mut force) = (false, false);
+    let (mut timeout, mut expected) = (None, None);
     while let Some(chunk) = chunks.message().await.map_err(|status| invalid(status.message()))? {
         if digest.is_some() {
             return Err(invalid("data follows the chunk with its digest"));
@@ -75,6 +82,8 @@ pub(super) async fn collect(
         bytes.extend_from_slice(&chunk.data);
         validate_only |= chunk.validate_only;
         force |= chunk.force;
+        timeout = confirm_timeout(chunk.confirm_timeout.as_ref())?.or(timeout);
+        expected = wire::revision(chunk.expected_revision).or(expected);
         digest = Some(chunk.sha256).filter(|digest| !digest.is_empty());
     }
     let digest =
@@ -85,7 +94,7 @@ pub(super) async fn collect(
     decoded_size(&cluster::State::full_name(), &bytes, DECODED_STATE_BYTES)
         .map_err(|why| invalid(Failure::from(why)))?;
     let state = replicated::decode_state(&bytes).map_err(invalid)?;
-    Ok(Collected { site: state.topology, validate_only, force })
+    Ok(Collected { site: state.topology, validate_only, force, timeout, expected })
 }
 
 /// Replaces the site with the snapshot's, or only reports the effect if `validate_only` is set.
@@ -94,26 +103,41 @@ pub(super) async fn restore(
     host: &dyn LocalHost,
     author: Author,
     collected: Collected,
-    budget: SizeBudget,
+    mut budget: SizeBudget,
 ) -> Result<v1::RestoreResponse, Failure> {
-    let Collected { site, validate_only, force } = collected;
-    let author = Author { force, ..author };
+    let Collected { site, validate_only, force, timeout, expected } = collected;
+    let mut author = Author { force, ..author };
     site.check().map_err(|errors| Failure::from(&Refusal::Limits(errors)))?;
-    let action = Action::Restore(Box::new(Topology::clone(&site)));
+    let mut action = Action::Restore(Box::new(Topology::clone(&site)));
     check_capacity(&Arc::default(), &action, &backend.state().topology, &site).await?;
     host.check_restored(Arc::clone(&site)).await?;
-    let state = backend.state();
+    let state = if validate_only { backend.state() } else { backend.read().await? };
+    if let Some(expected) = expected.filter(|expected| *expected != state.revision) {
+        return Err((&Refusal::RevisionMismatch { expected, actual: state.revision }).into());
+    }
+    let (_, record) = state.preview(&action, &author).map_err(|no| refused(&no))?;
+    if timeout.is_some() {
+        // The preview has checked the owners by the rule for restores, which may create anybody's objects.
+        author.force |= site.has_owners();
+        action =
+            Back { state: &state, author: &author, expected, timeout }.change(&record.objects)?;
+    }
     let note = if *state.topology == *site { None } else { host.site_file_note(None).await };
     let mut notes: Vec<String> = note.into_iter().collect();
     if validate_only {
-        let (_, record) = state.preview(&action, &author).map_err(|no| Failure::from(&no))?;
         let change = (&*state, &*site, record.objects.as_slice());
         notes.extend(notes_of_other_hosts(backend, change, Reach::Affected, &[]).await);
-        return Ok(budget.restore_response(state.revision, &record.differences(), notes));
+        let traffic = Some(budget.traffic(predict_traffic(backend, host, &state, &site).await?));
+        let response = budget.restore_response(state.revision, &record.differences(), notes);
+        return Ok(v1::RestoreResponse { traffic, ..response });
     }
     match backend.propose(action, author, None).await?.answer {
-        Answer::Changed(Changed { record, .. }) => {
-            Ok(budget.restore_response(record.revision, &record.differences(), notes))
+        Answer::Changed(Changed { record, deadline }) => {
+            let response = budget.restore_response(record.revision, &record.differences(), notes);
+            Ok(v1::RestoreResponse {
+                confirm_deadline: deadline.map(replicated::timestamp),
+                ..response
+            })
         }
         Answer::Unchanged(revision) => Ok(budget.restore_response(revision, &[], Vec::new())),
         Answer::Refused(refusal) => Err((&refusal).into()),
@@ -122,4 +146,15 @@ pub(super) async fn restore(
             "the state machine gave an unexpected answer to a restore",
         )),
     }
+}
+
+/// Converts a refusal. A restore cannot act as an owner, so the usual remedy does not apply.
+fn refused(refusal: &Refusal) -> Failure {
+    let mut failure = Failure::from(refusal);
+    if let Refusal::OtherOwner { object, owner } = refusal {
+        failure.message = format!(
+            "{object} belongs to the owner {owner}: use --force to restore the objects of every owner"
+        );
+    }
+    failure
 }

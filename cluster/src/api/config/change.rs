@@ -23,7 +23,7 @@ use tonic::metadata::MetadataMap;
 
 use super::super::{Backend, LocalHost, fingerprint, wire};
 use super::size_limit::{Offset, SizeBudget};
-use super::{Reach, exceeded, in_background, notes_of_other_hosts};
+use super::{Reach, exceeded, in_background, notes_of_other_hosts, predict_traffic};
 use crate::host::SILENCE;
 
 /// How long a response waits for the workers to apply the change.
@@ -66,6 +66,10 @@ pub(super) struct Outcome {
     pub(super) leader: String,
     /// Unreachable members, which apply the change when they return.
     pub(super) silent: Vec<String>,
+    /// Of a dry run: the effects on traffic.
+    pub(super) traffic: Option<proto::v1::TrafficImpact>,
+    /// Of a dry run: the owner that the author acts as, or an empty text.
+    pub(super) acting_owner: Option<String>,
 }
 
 /// A rejected change, with enough detail for a batch to name the failing step.
@@ -200,7 +204,9 @@ impl Changer {
         notes.extend(others);
         let rest = Outcome { revision: state.revision, differences, notes, ..Outcome::default() };
         if options.validate_only {
-            return Ok(rest);
+            let traffic = Some(predict_traffic(&*self.backend, &*self.host, &state, &site).await?);
+            let owner = options.author.owner().map(ToString::to_string).unwrap_or_default();
+            return Ok(Outcome { traffic, acting_owner: Some(owner), ..rest });
         }
         match options.text {
             Some(text) if options.is_reload => self.host.offer_loaded_file(&site, text),
@@ -356,10 +362,12 @@ impl Outcome {
             elapsed: Some(wire::duration(self.elapsed)),
             leader: self.leader,
             silent_hosts: self.silent,
+            acting_owner: self.acting_owner,
             confirm_deadline: self.deadline.map(proto::replicated::timestamp),
             ..Default::default()
         };
         budget.spend(response.encoded_len());
+        response.traffic = self.traffic.map(|traffic| budget.traffic(traffic));
         response.notes = budget.notes(self.notes);
         let listed = budget.list(&self.differences, self.recorded);
         response.notes.extend(listed.note());

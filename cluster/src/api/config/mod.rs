@@ -6,8 +6,10 @@ mod document;
 mod draft;
 mod other_hosts;
 mod read;
+mod rollback;
 mod service;
 mod size_limit;
+mod traffic;
 mod watch;
 
 use std::sync::Arc;
@@ -15,7 +17,7 @@ use std::time::Duration;
 
 use bridge_model::preflight::truncation::{Tolerance, Truncation};
 use bridge_model::replicated::{
-    Action, Author, Change, Edit, Preconditions, Presence, Replicated, RequestId,
+    Author, Change, Edit, Preconditions, Presence, Replicated, RequestId,
 };
 use bridge_model::topology::{ObjectRef, Prune, Topology};
 use bridge_model::types::Revision;
@@ -29,11 +31,13 @@ use tokio::sync::{Semaphore, watch as channel};
 use tonic::{Extensions, Response, Status};
 
 pub(super) use self::change::check_capacity;
-use self::change::{ChangeOptions, Changer, Outcome, Rejected};
+use self::change::{ChangeOptions, Changer, Outcome};
 pub use self::document::{Replacing, exceeded, read_whole, truncated};
 use self::draft::{Draft, DraftError, RequestedStep};
 pub(super) use self::other_hosts::{Reach, notes_of_other_hosts};
+pub(super) use self::rollback::Back;
 pub(super) use self::size_limit::SizeBudget;
+pub(super) use self::traffic::predict_traffic;
 pub use self::watch::StreamPermit;
 use super::caller::{AccessControl, acting_as};
 use super::survey::Surveyor;
@@ -304,26 +308,6 @@ impl ConfigService {
         })
     }
 
-    async fn roll_back(
-        &self,
-        request: &v1::RollbackRequest,
-        options: ChangeOptions,
-    ) -> Result<Outcome, Rejected> {
-        let options = ChangeOptions { overwrites: true, ..options };
-        let expected = wire::revision(request.expected_revision);
-        if let Some(to) = wire::revision(request.to_revision) {
-            return self.changer.perform(Action::Rollback { to, expected }, options).await;
-        }
-        let state = self.read_pending_confirm().await?;
-        let Some(trial) = state.pending_confirm else {
-            let remedy = "to undo an older change, name the revision to go back to: \
-                          `sluice rollback REVISION` (see `sluice history`)";
-            return Err(failures::nothing_to_confirm(remedy).into());
-        };
-        let action = Action::Revert { revision: trial.revision, expired: false };
-        self.changer.perform(action, options).await
-    }
-
     /// Returns the local state if it has a change pending confirmation, and otherwise the result of a linearizable
     /// read.
     async fn read_pending_confirm(&self) -> Result<Arc<Replicated>, Failure> {
@@ -364,7 +348,9 @@ fn edits(document: Topology, prune: bool) -> Vec<Edit> {
 }
 
 /// Validates the commit-confirmed timeout of a request.
-fn confirm_timeout(span: Option<&pbjson_types::Duration>) -> Result<Option<Duration>, Failure> {
+pub(super) fn confirm_timeout(
+    span: Option<&pbjson_types::Duration>,
+) -> Result<Option<Duration>, Failure> {
     let Some(span) = span else { return Ok(None) };
     let time = wire::parse_duration("confirm_timeout", span)?;
     if CONFIRM_TIMEOUT_RANGE.contains(&time) {

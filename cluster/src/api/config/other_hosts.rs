@@ -97,12 +97,13 @@ fn request(state: &Replicated, changes: &[ObjectChange], site_notes: bool) -> By
         resources: kept.map(v1::Resource::from).collect(),
         removed: removed.map(|change| change.object.to_string()).collect(),
         site_notes,
+        activity_only: false,
     };
     request.encode_to_vec().into()
 }
 
 /// Returns a host's answer, or the reason why there is none.
-async fn ask(
+pub(super) async fn ask(
     backend: &dyn Backend,
     member: &Member,
     request: Bytes,
@@ -183,6 +184,9 @@ pub(super) async fn check_here(
     host: &dyn LocalHost,
     request: v1::CheckOnHostRequest,
 ) -> Result<v1::CheckOnHostResponse, Failure> {
+    if request.activity_only {
+        return Ok(v1::CheckOnHostResponse { activity: host.activity(), ..Default::default() });
+    }
     let (revision, site_notes) = (request.revision, request.site_notes);
     let mut states = backend.follow();
     // If this host stays behind, the change is tried on the site that it has.
@@ -200,9 +204,11 @@ pub(super) async fn check_here(
         if site_notes { host.check_owned(site).await } else { host.check_for_member(site).await };
     let transient = [ErrorReason::Overloaded, ErrorReason::Stopping];
     match verdict {
-        Ok(notes) => Ok(v1::CheckOnHostResponse { notes, refusal: String::new() }),
+        Ok(notes) => Ok(v1::CheckOnHostResponse { notes, ..Default::default() }),
         Err(failure) if transient.contains(&failure.reason) => Err(failure),
-        Err(failure) => Ok(v1::CheckOnHostResponse { notes: Vec::new(), refusal: failure.message }),
+        Err(failure) => {
+            Ok(v1::CheckOnHostResponse { refusal: failure.message, ..Default::default() })
+        }
     }
 }
 

@@ -4,9 +4,7 @@ use std::collections::HashMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use bridge_model::replicated::{
-    Etag, HistoryTruncated, MemberRole, Record, Refusal, Replicated, Stamp,
-};
+use bridge_model::replicated::{Etag, HistoryTruncated, MemberRole, Record, Replicated, Stamp};
 use bridge_model::topology::{Filter, ObjectRef};
 use bridge_model::types::{Name, Revision};
 use prost::Message as _;
@@ -239,8 +237,7 @@ pub(super) fn revisions(
     }
     if let Some(revision) = wire::revision(request.revision) {
         if state.history.record(revision).is_none() {
-            let (oldest, newest) = (state.history.oldest(), state.revision);
-            return Err(Failure::from(&Refusal::RevisionUnknown { revision, oldest, newest }));
+            return Err(Failure::from(&state.unknown_revision(revision)));
         }
         return further_differences(state, Offset::first(revision), budget);
     }

@@ -122,6 +122,7 @@ impl GatewayConfig for ConfigService {
             leader: answer.leader,
             silent_hosts: answer.silent_hosts,
             omitted: answer.omitted,
+            traffic: answer.traffic,
         }))
     }
 

@@ -81,7 +81,18 @@ impl SizeBudget {
             notes,
             changes: listed.differences,
             omitted: listed.omitted,
+            ..Default::default()
         }
+    }
+
+    /// Returns the effects that fit into half of the budget. The worst stays in any case.
+    pub(in crate::api) fn traffic(&mut self, mut traffic: v1::TrafficImpact) -> v1::TrafficImpact {
+        let mut share = Self(self.0 / 2);
+        let fitting =
+            traffic.effects.iter().take_while(|it| share.try_spend(it.encoded_len())).count();
+        traffic.effects.truncate(fitting.max(1));
+        self.spend(traffic.encoded_len() + ELEMENT_BYTES);
+        traffic
     }
 
     /// Returns the leading `notes` that fit into a quarter of the budget, plus a final note that counts the rest.

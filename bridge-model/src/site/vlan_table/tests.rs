@@ -1,0 +1,89 @@
+use proptest::prelude::*;
+
+use super::*;
+
+const PLAIN: &str =
+    "vid,name,vni,description\n30,Guest WiFi,1030,\"Hall 1, east\"\n31,voice,1031,Phones\n";
+
+fn shown(text: &str) -> Vec<String> {
+    let row = |row: Row| {
+        let (name, description) =
+            (row.name.unwrap_or_default(), row.description.unwrap_or_default());
+        format!("{}/{name}/{}/{description}", row.vid, row.vni.map_or(0, Vni::get))
+    };
+    read(text).unwrap_or_else(|why| panic!("{text}: {why}")).rows.into_iter().map(row).collect()
+}
+
+#[test]
+fn table_reads_the_same_however_it_was_saved() {
+    let separated = |by: &str| PLAIN.replace(", ", "~").replace(',', by).replace('~', ", ");
+    for text in [
+        PLAIN,
+        PLAIN.trim_end(),
+        &separated(";").replace('"', ""),
+        &separated("\t"),
+        &separated(" , "),
+        &PLAIN.replace('\n', "\r"),
+        &PLAIN.replace('\n', ",\r\n,,,\r\n \r\n"),
+        &PLAIN.replace("1030", "1030.0").replace("t W", "t\u{a0}W"),
+        &format!("sep=,\n\"DC\" list\nVLAN,,,\n\n{PLAIN}"),
+        &format!("```csv\n{PLAIN}```\n"),
+        "ID,Description,VLAN,VLAN ID,NAME,cf_vni\n1,\"Hall 1, east\",x,30,Guest WiFi,1030\n2,Phones,y,31,voice,1031",
+        r#"{"count":2,"next":null,"results":[
+            {"id":1,"vid":30,"name":"Guest WiFi","description":"Hall 1, east","custom_fields":{"vni":1030}},
+            {"id":2,"vid":31,"name":"voice","description":"Phones","custom_fields":{"vni":null},
+             "l2vpn_termination":{"l2vpn":{"identifier":1031,"type":{"value":"vxlan-evpn"}}}}]}"#,
+    ] {
+        assert_eq!(
+            shown(text),
+            ["30/Guest WiFi/1030/Hall 1, east", "31/voice/1031/Phones"],
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn row_may_be_a_range_or_end_early() {
+    assert_eq!(shown("vid,name,vni\n1-2,a{vid},{vid+10}\n3"), ["1/a1/11/", "2/a2/12/", "3//0/"]);
+    assert_eq!(shown(r#"[{"vid":1,"name":"\ud83d\ude42"}]"#), ["1/🙂/0/"]);
+}
+
+#[test]
+fn mistake_names_its_row_and_cause() {
+    for (text, words) in [
+        ("", "it is empty"),
+        ("vid,name\n", "lists no VLAN"),
+        ("[]", "lists no VLAN"),
+        ("id,name\n1,a", "no column is named `vid`"),
+        ("vid,Name,name\n1,a,b", "row 1: two columns are named \"name\""),
+        ("1,a\nvid,name\n2,b", "row 1: this looks like a VLAN"),
+        ("vid,name\n1,\"a\nb\"\n\n,c", "row 4: the VID is missing"),
+        ("vid\n4095\n9-1", "row 3: \"9-1\" is not a VID"),
+        ("vid\n\"1,234\"", "without thousands separators"),
+        ("vid;vni\n1;10.000", "row 2: \"10.000\" is not a VNI"),
+        ("vid,name\n1,a, b", "row 2: \"b\" stands beyond the last column"),
+        ("vid,name\n1,\"a\n2,b", "row 2: a cell begins with a quote"),
+        ("vid,name\n1,\"a\n2,\"b\"", "row 2: a cell begins with a quote"),
+        ("vid\n1-4094\n1-4094", "row 3: more than 5000 VLANs"),
+        (r#"{"count":2,"next":"u","results":[{"vid":1}]}"#, "one page of a longer list"),
+        (r#"{"detail":"Invalid token"}"#, "expected a list of VLANs"),
+        (r#"[{"vid":1},{"id":2}]"#, "row 2: the VID is missing"),
+    ] {
+        let error = read(text).unwrap_err().to_string();
+        assert!(error.contains(words), "{text}: {error}");
+    }
+}
+
+#[test]
+fn no_written_cell_is_a_formula() {
+    let line = csv_line(["=1", " +1", "-1", "@a", "a;=1", "a-b"]);
+    assert_eq!(line, "'=1,' +1,'-1,'@a,\"a;'=1\",a-b\n");
+}
+
+proptest! {
+    #[test]
+    fn written_text_reads_back(text in "[a=@'\",;|\t\r\n é-]{0,12}") {
+        let table = read(&(csv_line(["vid", "description"]) + &csv_line(["7", &text]))).unwrap();
+        prop_assert_eq!(table.rows[0].description.as_deref(), Some(text.trim()));
+    }
+}

@@ -1,0 +1,102 @@
+use bridge_model::site;
+use bridge_model::topology::Topology;
+
+use super::*;
+
+fn site(objects: &str) -> Topology {
+    site::parse("test", &format!("gatewayBridges: [{{name: gw}}]\n---\n{objects}")).unwrap()
+}
+
+fn imported(
+    site: &Topology,
+    table: &str,
+    keys: &str,
+    pruned_owner: Option<&str>,
+) -> Result<Topology, Failure> {
+    let assignments: Vec<_> = keys.split_whitespace().map(str::to_owned).collect();
+    let import = Import { site, source: "t.csv", assignments: &assignments, pruned_owner };
+    let Merged { objects, removed, .. } = import.merge(&vlan_table::read(table).unwrap().rows)?;
+    let mut site = site.clone();
+    for object in objects.into_values() {
+        site.put(object);
+    }
+    for object in &removed {
+        site.take(object);
+    }
+    Ok(site)
+}
+
+fn exported(site: &Topology) -> String {
+    get::vlans_csv::text(site, &site.vlan_links.values().collect::<Vec<_>>())
+}
+
+#[test]
+fn export_writes_what_was_imported() {
+    for table in [
+        "vid,name,vni,description\n30,Guest WiFi,7,\"a, b\"\n31,Büro,,'=1+1\n",
+        "vid,name,vni,description,innerVid,bridge\n30,a,7,x,1,a\n30,a,7,y,2,a\n",
+    ] {
+        let site = imported(&site(""), table, "", None).unwrap();
+
+        assert_eq!(exported(&site), table);
+        assert_eq!(imported(&site, table, "", Some("")).unwrap(), site);
+    }
+}
+
+#[test]
+fn equal_names_never_join_vlans() {
+    let before = site("vlans: [{vid: 9, name: web}]");
+    let after = imported(&before, "vid,name\n1,web\n2,a b\n3,a/b\n4,", "", None).unwrap();
+
+    let bridges: Vec<_> = after.vlan_links.values().map(|link| link.bridge.as_str()).collect();
+    assert_eq!(bridges, ["vlan1", "a-b", "vlan3", "vlan4", "web"]);
+}
+
+#[test]
+fn renamed_vlan_keeps_its_bridge_and_its_other_keys() {
+    let before = site("vlans: [{vid: 9, name: web, vni: 7, ageing: 60, description: d}]");
+    let after = imported(&before, "vid,name\n9,www", "", None).unwrap();
+
+    assert_eq!(after.bridges, before.bridges);
+    assert_eq!(exported(&after), "vid,name,vni,description,bridge\n9,www,7,d,web\n");
+}
+
+#[test]
+fn arguments_fill_empty_cells() {
+    let after =
+        imported(&site(""), "vid,vni\n1,7\n2,", "vni={vid+10} labels.a=b gatewayBridge=gw", None);
+
+    let expected = "vlans: [{vid: 1, vni: 7, labels: a=b}, {vid: 2, vni: 12, labels: a=b}]";
+    assert_eq!(after.unwrap(), site(expected));
+}
+
+#[test]
+fn prune_removes_only_the_owners_unlisted_vlans_of_that_gateway_bridge() {
+    let before = site(
+        "gatewayBridges: [{name: far}]\naccessPorts: [{name: p, bridge: vlan3}]\nvlans:\n\
+         - {gatewayBridge: gw, vid: 1-3, owner: me}\n- {gatewayBridge: gw, vid: 4}\n\
+         - {gatewayBridge: far, vid: 5, owner: me}",
+    );
+    let gone = |owner| {
+        let after = imported(&before, "vid\n1", "gatewayBridge=gw", owner).unwrap();
+        let gone = before.objects().filter(|object| after.object(object).is_none());
+        gone.map(|object| object.to_string()).collect::<Vec<_>>().join(" ")
+    };
+
+    assert_eq!(gone(Some("me")), "bridges/vlan2 vlanLinks/gw/2 vlanLinks/gw/3");
+    assert_eq!(gone(Some("")), "bridges/vlan4 vlanLinks/gw/4");
+    assert_eq!(gone(None), "");
+}
+
+#[test]
+fn conflict_between_rows_names_both() {
+    for (table, words) in [
+        ("vid\n1\n1", "t.csv: row 3: VLAN 1 is also in row 2"),
+        ("vid,vni\n1,7\n2,7", "row 3: VNI 7 is also in row 2"),
+        ("vid,vni,bridge\n1,7,a\n2,8,a", "row 3: row 2 shares bridges/a"),
+        ("vid,gatewayBridge\n1,x", "row 2: the site has no gateway bridge \"x\""),
+    ] {
+        let error = imported(&site(""), table, "", None).unwrap_err().to_string();
+        assert!(error.contains(words), "{error}");
+    }
+}
