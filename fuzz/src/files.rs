@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::path::Path;
 
-use bridge_model::reuse::Marker;
+use bridge_model::reuse::{Lineage, Marker};
 use bridge_model::site;
 use bridge_model::text::{self, needs_escape};
 use bridge_model::topology::{Filter, Kind, Selector, Topology};
@@ -37,6 +37,9 @@ pub fn site(input: &[u8]) -> Outcome {
     }
     if let Err(error) = site::vlan_table::read(&text) {
         assert_printable(&error);
+    }
+    if let Some(lineage) = Lineage::parse(&text) {
+        assert_eq!(Lineage::parse(&lineage.to_string()), Some(lineage));
     }
     if let Some(marker) = Marker::parse(&text) {
         assert_eq!(Marker::parse(&marker.to_string()), Some(marker));

@@ -119,7 +119,7 @@ conditions! {
         remedy: "Save this member's site with `sluice export`. Then remove the member, join it again with an empty state folder, and apply what is missing.",
         details: "\"A reverted disk\" in docs/operate/recovery.md has the steps. The condition also clears if a leader with the same log returns.";
     CertificateExpired = "CERTIFICATE_EXPIRED", Error,
-        meaning: "A certificate or CA that this host uses has expired.",
+        meaning: "A certificate or CA that this host or a controller uses has expired.",
         effect: "New connections that depend on it fail: those of remote clients, of joining hosts, and with members before release 0.3.0.",
         remedy: "Renew or replace the certificate that the message names. `sluice cluster credentials` lists them all.",
         details: "If the date is not in the past, check the clock of this host. See docs/operate/security.md.";
@@ -183,10 +183,10 @@ conditions! {
         effect: "The VLAN on this trunk, or this access port, carries no traffic. The other end of the loop and all other VLANs keep forwarding.",
         remedy: "Remove the second path between the two ports that the message names: a cable, a bridge, or a VLAN on a switch port. The block expires by itself; `admin: down` and then `up` on the port clears it at once.";
     ReuseWaiting = "REUSE_WAITING", Error,
-        meaning: "A VNI or VLAN has moved to another bridge, and the named host is not known to have applied that change.",
+        meaning: "A VNI or VLAN has moved to another bridge, and the named host is not known to have applied that change. Or one of the two hosts runs the site of a cluster that was replaced.",
         effect: "This host exchanges no frames with it in the bridge that took the VNI or lost the VLAN. If it forwards that VLAN, the VLAN does not reach its new bridge.",
         remedy: "Run `sluice status` on the named host, and restore its connection to the cluster or fix the revision that it refuses. Otherwise stop its daemon.",
-        details: "Raised after three seconds, and only while the tunnel to that host is not down. It clears when the host runs the revision in the message.";
+        details: "Raised after three seconds, and only while the tunnel to that host is not down. It clears when the host runs the revision in the message. For a replaced cluster, see docs/operate/recovery.md.";
     GuardShut = "GUARD_SHUT", Error,
         meaning: "BPDU guard (`bpduGuard`) or root guard (`rootGuard`) has blocked a port, or a VLAN on it, because of a spanning tree frame.",
         effect: "The port, or the VLAN on this trunk, carries no traffic.",
@@ -323,7 +323,7 @@ conditions! {
         remedy: "Synchronise that member's clock with NTP (`timedatectl`). No restart is needed.",
         details: "If there are only two clocks to compare, each member names the other: check both. See docs/operate/clocks.md.";
     CertificateExpiring = "CERTIFICATE_EXPIRING", Warning,
-        meaning: "A certificate or CA that this host uses expires soon.",
+        meaning: "A certificate or CA that this host or a controller uses expires soon.",
         effect: "None until the date in the message; then connections that depend on it fail.",
         remedy: "Before that date, renew or replace the certificate that the message names. `sluice cluster credentials` lists them all.",
         details: "The condition is raised in the last quarter of the certificate's lifetime, at most a year ahead. See docs/operate/security.md.";

@@ -80,17 +80,27 @@ impl Ledger {
         (!self.marker.hosts.is_empty()).then_some(self.marker.cluster)
     }
 
+    /// The hosts to which this host announces its revision. Others get no announcement: the hosts of a lost cluster
+    /// would exclude its survivor if they heard it name a new one.
+    pub const fn audience(&self) -> &Arc<BTreeSet<Name>> {
+        &self.marker.hosts
+    }
+
     /// Returns the ledger of host `me`, updated to the revision of `state`.
     #[must_use]
     pub fn after(&self, me: &Name, state: &Replicated) -> Self {
         let hosts = self.peers(me, state);
-        if hosts.is_empty() {
+        if hosts.is_empty() && !self.marker.lineage.has_other_than(state.cluster) {
             return Self::default();
         }
         let read = self
             .revision
             .filter(|read| self.marker.cluster == state.cluster && *read <= state.revision);
         let mut next = if read.is_some() { self.clone() } else { Self::default() };
+        if read.is_none() {
+            next.marker.lineage.clone_from(&self.marker.lineage);
+            next.marker.lineage.enter(state.cluster);
+        }
         (next.marker.cluster, next.marker.hosts) = (state.cluster, hosts);
         next.catch_up(read.unwrap_or_default(), state);
         next
@@ -118,6 +128,7 @@ impl Ledger {
         (self.revision, self.horizon) = (Some(state.revision), state.history.oldest());
         if read < self.horizon {
             self.assume_reuse(read, state);
+            self.marker.lineage.record_release(self.horizon);
         }
         let first = Revision(read.max(self.horizon).0 + 1);
         for record in state.history.since(first).unwrap_or_default() {
@@ -159,6 +170,7 @@ impl Ledger {
             if let Some((number, bridge)) = before {
                 let (at, required) = (record.revision, self.remove_requirement(bridge, &number));
                 self.releases.insert(number, Release { bridge: bridge.clone(), at, required });
+                self.marker.lineage.record_release(at);
             }
             taken.extend(after);
         }

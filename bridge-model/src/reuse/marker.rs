@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
+use super::lineage::{Lineage, parse_revision};
 use crate::replicated::ClusterId;
 use crate::types::{Name, Revision};
 
@@ -15,16 +16,17 @@ pub struct Marker {
     pub(super) required: Revision,
     /// The peers that follow the same Raft log as this host. Revisions of other hosts are not comparable.
     pub(super) hosts: Arc<BTreeSet<Name>>,
+    /// Stored apart from the marker's text, which release 0.3.0 must still be able to read.
+    pub lineage: Lineage,
 }
 
 impl Marker {
     /// Parses the `Display` form.
     pub fn parse(text: &str) -> Option<Self> {
         let mut words = text.split_whitespace();
-        let cluster = ClusterId(u128::from_str_radix(words.next()?, 16).ok()?.to_be_bytes());
-        let required = Revision(words.next()?.parse().ok()?);
+        let (cluster, required) = parse_revision(&mut words)?;
         let hosts = words.map(|host| host.parse().ok()).collect::<Option<_>>()?;
-        Some(Self { cluster, required, hosts: Arc::new(hosts) })
+        Some(Self { cluster, required, hosts: Arc::new(hosts), lineage: Lineage::default() })
     }
 }
 

@@ -12,6 +12,7 @@
 //! None of this state is in the log, so it also protects against members of older releases.
 
 mod ledger;
+mod lineage;
 mod marker;
 mod peers;
 mod quarantine;
@@ -19,6 +20,7 @@ mod quarantine;
 mod tests;
 
 pub use ledger::{Ledger, WireId};
+pub use lineage::Lineage;
 pub use marker::Marker;
 pub use peers::PeerRevisions;
 pub use quarantine::{Quarantine, Wait};

@@ -39,6 +39,15 @@ impl PeerRevisions {
         }
     }
 
+    /// The hosts whose BFD packets name a cluster other than `ours`, each with what it runs.
+    pub(super) fn of_other_clusters(
+        &self,
+        ours: ClusterId,
+    ) -> impl Iterator<Item = (&Name, (ClusterId, Revision))> {
+        let all = self.0.iter().filter_map(|(host, evidence)| Some((host, evidence.in_tunnel?)));
+        all.filter(move |(_, (cluster, _))| *cluster != ours)
+    }
+
     /// The newest revision that `host` is known to run, or 0 if unknown.
     pub(super) fn of(&self, cluster: ClusterId, host: &Name) -> Revision {
         let all = self.0.get(host).into_iter().flat_map(|one| [one.in_tunnel, one.reported]);

@@ -14,6 +14,18 @@ struct Outdated {
     runs: Revision,
     /// Whether the host may have a trunk.
     is_gateway: bool,
+    origin: Origin,
+}
+
+/// The cluster whose site an outdated host runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Origin {
+    /// This cluster, as far as is known.
+    Ours,
+    /// A cluster that this one replaced, up to date in its VNIs and VLANs at that time.
+    Predecessor,
+    /// Another cluster, in which any number may mean another bridge.
+    Foreign,
 }
 
 impl Outdated {
@@ -39,18 +51,31 @@ pub struct Wait {
     required: Revision,
     /// Each reused identifier with the bridge that it affects. Empty at start-up.
     numbers: Vec<(WireId, Name)>,
+    origin: Origin,
 }
 
 impl Quarantine {
     /// Computes the quarantine for the site that `ledger` describes.
     pub fn new(ledger: &Ledger, peers: &PeerRevisions) -> Self {
         let marker = &ledger.marker;
-        let outdated = marker.hosts.iter().filter_map(|host| {
-            let runs = Some(peers.of(marker.cluster, host)).filter(|at| *at < marker.required)?;
-            let is_gateway = ledger.revision.is_none() || ledger.gateways.contains(host);
-            Some((host.clone(), Outdated { runs, is_gateway }))
-        });
-        let hosts: BTreeMap<_, _> = outdated.collect();
+        let outdated = |host: &Name, origin: Origin| {
+            let runs = peers.of(marker.cluster, host);
+            let is_gateway = origin != Origin::Ours
+                || ledger.revision.is_none()
+                || ledger.gateways.contains(host);
+            (origin == Origin::Foreign || runs < marker.required)
+                .then(|| (host.clone(), Outdated { runs, is_gateway, origin }))
+        };
+        let mut hosts: BTreeMap<_, _> =
+            marker.hosts.iter().filter_map(|host| outdated(host, Origin::Ours)).collect();
+        hosts.extend(peers.of_other_clusters(marker.cluster).filter_map(
+            |(host, (cluster, runs))| {
+                // A member that names another cluster has booted from an old disk, or this host has.
+                let is_foreign = marker.hosts.contains(host)
+                    || marker.lineage.has_missed_release(cluster, runs)?;
+                outdated(host, if is_foreign { Origin::Foreign } else { Origin::Predecessor })
+            },
+        ));
         let is_needed = ledger.revision.is_some() && !hosts.is_empty();
         Self { hosts, requirements: is_needed.then(|| ledger.requirements.clone()) }
     }
@@ -65,7 +90,8 @@ impl Quarantine {
         let Some(host) = self.hosts.get(host) else { return false };
         let Some(requirements) = &self.requirements else { return true };
         let mut numbers = requirements.get(bridge).into_iter().flatten();
-        numbers.any(|(number, required)| host.misreads(number, *required))
+        host.origin == Origin::Foreign
+            || numbers.any(|(number, required)| host.misreads(number, *required))
     }
 
     /// Whether a host that may have a trunk is left out of `bridge`.
@@ -109,9 +135,11 @@ impl Quarantine {
     /// The reason that `me` excludes the outdated `host` from some bridges, or `None` if no bridge is affected.
     pub fn wait(&self, ledger: &Ledger, site: &Topology, me: &Name, host: &Name) -> Option<Wait> {
         let outdated = self.hosts.get(host)?;
+        let origin = outdated.origin;
         let shared = &bridges_of(site, me) & &bridges_of(site, host);
-        let mut wait = Wait { required: ledger.marker.required, numbers: Vec::new() };
-        let Some(requirements) = &self.requirements else {
+        let mut wait = Wait { required: ledger.marker.required, numbers: Vec::new(), origin };
+        let Some(requirements) = self.requirements.as_ref().filter(|_| origin != Origin::Foreign)
+        else {
             return (!shared.is_empty()).then_some(wait);
         };
         wait.required = Revision::default();
@@ -144,7 +172,16 @@ fn bridges_of<'a>(site: &'a Topology, host: &Name) -> BTreeSet<&'a Name> {
 
 impl fmt::Display for Wait {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let until = format!("until it runs revision {}", self.required);
+        let until = match self.origin {
+            Origin::Ours => format!("until it runs revision {}", self.required),
+            Origin::Predecessor => "until it joins this cluster".to_owned(),
+            Origin::Foreign => {
+                return f.write_str(
+                    "it is left out of all bridges, because it runs the site of another cluster: \
+                     join the host that has the old cluster's disk to the new cluster",
+                );
+            }
+        };
         let Some(((number, bridge), more)) = self.numbers.split_first() else {
             return write!(
                 f,

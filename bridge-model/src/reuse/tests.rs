@@ -149,3 +149,31 @@ fn peer_revision_ignores_other_clusters_and_stale_reports() {
     peers.record_report(at(4), cn.clone(), (CLUSTER, Revision(5)));
     assert_eq!(peers.of(CLUSTER, &cn), Revision(5));
 }
+
+/// The bridges from which `me` excludes `cn`, which runs revision `runs` of the cluster that `new` has replaced.
+fn excluded_after_replacement(old: &[&str], new: &[&str], joined: &[&str], runs: u64) -> String {
+    let marker = ledger(&states(old)).marker().clone();
+    let lineage = Lineage::parse(&marker.lineage.to_string()).unwrap();
+    let started = Ledger::from(Marker { lineage, ..Marker::parse(&marker.to_string()).unwrap() });
+    let state = states(new).pop().unwrap();
+    let state = Replicated { cluster: ClusterId([8; 16]), members: members(joined), ..state };
+    let mut peers = PeerRevisions::default();
+    peers.record_bfd(Duration::ZERO, name("cn"), Some((CLUSTER, Revision(runs))));
+    let quarantine = Quarantine::new(&started.after(&name("me"), &state), &peers);
+    let bridges = ["red", "blue"].into_iter();
+    bridges.filter(|one| quarantine.excludes(&name("cn"), &name(one))).collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn member_with_the_disk_of_another_cluster_is_excluded_from_all_bridges() {
+    assert_eq!(excluded_after_replacement(&[], &["red:1"], &["me", "cn"], 9), "red blue");
+    assert_eq!(excluded_after_replacement(&[], &["red:1"], &["me", "gw"], 9), "", "no member");
+}
+
+#[test]
+fn survivor_keeps_the_hosts_of_its_lost_cluster_only_where_they_are_up_to_date() {
+    let old = ["red:1 blue:2", "red:2 blue:1", "red:2 blue:1 grey:3"];
+    assert_eq!(excluded_after_replacement(&old, &old[2..], &["me"], 1), "red blue");
+    assert_eq!(excluded_after_replacement(&old, &old[2..], &["me"], 2), "");
+    assert_eq!(excluded_after_replacement(&old, &[old[2], "red:2 blue:3"], &["me"], 3), "blue");
+}

@@ -1,6 +1,7 @@
 //! Maintains the [quarantine](bridge_model::reuse) of outdated hosts, and announces this host's revision to its peers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::replicated::{ClusterId, Replicated};
@@ -35,6 +36,8 @@ pub(super) struct Reuse {
     ledger: Ledger,
     peers: PeerRevisions,
     announced: Option<(ClusterId, Revision)>,
+    /// The hosts that `announced` goes to.
+    audience: Arc<BTreeSet<Name>>,
     /// Time since which each reachable outdated host has been at its revision.
     waiting: BTreeMap<(Name, Revision), Duration>,
     described: Duration,
@@ -134,8 +137,10 @@ impl Control {
 
     pub(super) fn follow_reuse(&mut self, now: Duration) {
         let running = self.reuse.running(&self.shared);
-        if std::mem::replace(&mut self.reuse.announced, running) != running {
-            self.protocol.announce_revision(running);
+        let audience = self.reuse.ledger.audience();
+        if self.reuse.announced != running || !Arc::ptr_eq(&self.reuse.audience, audience) {
+            (self.reuse.announced, self.reuse.audience) = (running, Arc::clone(audience));
+            self.protocol.announce_revision(running, Arc::clone(audience));
         }
         if now >= self.reuse.described + REFRESH_INTERVAL {
             self.reuse.described = now;

@@ -1,4 +1,5 @@
-//! The class `Reuse`: VNIs and VIDs move between bridges while hosts run different revisions.
+//! The class `Reuse`: VNIs and VIDs move between bridges while hosts run different revisions, also of a cluster
+//! that has been replaced.
 //!
 //! Only the order of events matters here, so this model uses steps instead of time. It drives the real replicated
 //! state, quarantine and incremental compiler, and checks every path that the tables allow.
@@ -21,13 +22,12 @@ use bridge_model::types::{MacAddr, Name, PeerId, Revision, VlanId, Vni};
 
 use crate::support::Random;
 
-const CLUSTER: ClusterId = ClusterId([1; 16]);
 const GATEWAYS: [&str; 2] = ["h0", "h1"];
 const HOSTS: [&str; 4] = ["h0", "h1", "h2", "h3"];
 const BRIDGES: [&str; 3] = ["red", "green", "blue"];
 /// The VNIs, and also the VIDs.
 const NUMBERS: [u16; 4] = [10, 11, 12, 13];
-const STEPS: u64 = 400;
+const STEPS: u64 = 600;
 
 type Verdict = Result<(), String>;
 
@@ -54,6 +54,10 @@ enum Step {
     TunnelDown,
     Restart,
     RestartFromOldDisk,
+    /// The host founds a new cluster from its site, as after a lost majority.
+    NewCluster,
+    /// The host joins the newest cluster with an empty disk, unless it follows that cluster already.
+    Rejoin,
 }
 
 struct Host {
@@ -62,6 +66,8 @@ struct Host {
     is_old_release: bool,
     has_management: bool,
     running: Replicated,
+    /// The cluster that the host has left to found the one that it runs.
+    survived: Option<ClusterId>,
     /// Every state that the host's disk has had.
     disks: Vec<(Replicated, Marker)>,
     ledger: Ledger,
@@ -89,6 +95,7 @@ impl Host {
             is_old_release,
             has_management: true,
             running: Replicated::default(),
+            survived: None,
             disks: vec![Default::default()],
             ledger: Ledger::default(),
             peers: PeerRevisions::default(),
@@ -151,11 +158,27 @@ impl Host {
         })
     }
 
+    fn has_member(&self, other: &Self) -> bool {
+        self.running.members.by_name(&other.view.host).is_some()
+    }
+
     /// Returns the tenant of a VNI: one lifetime of a bridge, identified by its name and creation revision.
     fn tenant(&self, vni: Vni) -> (&Name, Revision) {
         let bridge = self.running.topology.bridges.values().find(|one| one.vni == Some(vni));
         let bridge = &bridge.unwrap().name;
         (bridge, self.running.stamps[&ObjectRef::new(Kind::Bridge, bridge)].created)
+    }
+}
+
+fn member(at: usize) -> Member {
+    Member {
+        id: NodeId(at as u64 + 1),
+        name: name(HOSTS[at]),
+        role: MemberRole::Gateway,
+        address: String::new(),
+        key: [1; 32],
+        joined: WallTime(0),
+        incarnation: 0,
     }
 }
 
@@ -191,16 +214,8 @@ impl World {
         let mut random = Random::new(seed);
         let mode = random.pick(&[Mode::StaticElection, Mode::Lease, Mode::Mlag]);
         let old_release = random.pick(&[None, None, Some("h0"), Some("h3")]);
-        let member = |(id, host)| Member {
-            id: NodeId(id),
-            name: name(host),
-            role: MemberRole::Gateway,
-            address: String::new(),
-            key: [1; 32],
-            joined: WallTime(0),
-            incarnation: 0,
-        };
-        let entries = Members::new((1..).zip(HOSTS).map(member), []);
+        let (cluster, members) =
+            (ClusterId([1; 16]), Members::new((0..HOSTS.len()).map(member), []));
         let owners = [Some("red"), Some("green"), Some("blue"), None];
         Self {
             encapsulation: random.pick(&["vxlan", "gre"]),
@@ -209,7 +224,7 @@ impl World {
             mode,
             vnis: owners,
             vids: owners,
-            state: Replicated { cluster: CLUSTER, members: entries, ..Replicated::default() },
+            state: Replicated { cluster, members, ..Replicated::default() },
             hosts: HOSTS.map(|host| Host::new(host, mode, old_release == Some(host))),
         }
     }
@@ -292,17 +307,20 @@ vlanLinks: [{links}]
             Step::Management => self.hosts[at].has_management ^= true,
             Step::Install => {
                 let host = &mut self.hosts[at];
-                host.install(if host.has_management { &self.state } else { &host.running }.clone());
+                let follows = host.has_management && host.running.cluster == self.state.cluster;
+                host.install(if follows { &self.state } else { &host.running }.clone());
             }
+            Step::NewCluster => self.found_cluster(at),
+            Step::Rejoin => self.rejoin(at),
             Step::Restart | Step::RestartFromOldDisk => {
                 let count = self.hosts[at].disks.len();
                 let disk =
                     if matches!(step, Step::Restart) { count - 1 } else { self.index(count) };
                 let host = &mut self.hosts[at];
                 let (state, marker) = host.disks[disk].clone();
+                host.survived = host.survived.filter(|_| host.running.cluster == state.cluster);
                 (host.running, host.ledger) = (state, marker.into());
-                (host.peers, host.view.peers_down) = Default::default();
-                self.notify_others(Step::TunnelDown, at);
+                self.restart(at);
             }
             Step::Bfd | Step::Report | Step::TunnelDown => self.notify_others(step, at),
         }
@@ -310,9 +328,49 @@ vlanLinks: [{links}]
         self.pairs().try_for_each(|(from, to)| no_tunnel_joins_two_tenants(from, to))
     }
 
+    fn found_cluster(&mut self, at: usize) {
+        let lost = self.hosts[at].running.clone();
+        // Release 0.2.0 does not name its cluster.
+        if lost.cluster != self.state.cluster || self.hosts.iter().any(|host| host.is_old_release) {
+            return;
+        }
+        let cluster = ClusterId([lost.cluster.0[0] + 1; 16]);
+        let members = Members::new([member(at)], []);
+        self.state = Replicated { cluster, members, ..Replicated::default() };
+        self.commit(Action::Restore(Topology::clone(&lost.topology).into()));
+        let host = &mut self.hosts[at];
+        (host.ledger, host.survived) = (host.ledger.marker().clone().into(), Some(lost.cluster));
+        host.install(self.state.clone());
+        self.restart(at);
+    }
+
+    fn rejoin(&mut self, at: usize) {
+        let host = &mut self.hosts[at];
+        if host.running.cluster != self.state.cluster {
+            let members = self.state.members.iter().cloned().chain([member(at)]);
+            self.state.members = Members::new(members, []);
+            (host.ledger, host.survived) = Default::default();
+            host.install(self.state.clone());
+            self.restart(at);
+        }
+    }
+
+    /// A starting host takes its tunnels to be up. Its peers do not, until it has answered their BFD packets.
+    fn restart(&mut self, at: usize) {
+        let ours = self.hosts[at].running.cluster;
+        // Nothing tells two clusters apart before the first BFD packet, so the model skips that moment.
+        let others = self.hosts.iter().filter(|host| host.running.cluster != ours);
+        let down = others.map(|host| host.view.host.clone()).collect();
+        let host = &mut self.hosts[at];
+        (host.peers, host.view.peers_down) = (PeerRevisions::default(), down);
+        self.notify_others(Step::TunnelDown, at);
+    }
+
     fn notify_others(&mut self, step: Step, from: usize) {
         let Host { is_old_release, has_management, .. } = self.hosts[from];
-        let (runs, from) = ((CLUSTER, self.hosts[from].running.revision), name(HOSTS[from]));
+        let Replicated { cluster, revision, .. } = self.hosts[from].running;
+        let audience = BTreeSet::clone(self.hosts[from].ledger.audience());
+        let (runs, from) = ((cluster, revision), name(HOSTS[from]));
         for host in self.hosts.iter_mut().filter(|host| host.view.host != from) {
             match step {
                 Step::TunnelDown => {
@@ -322,10 +380,13 @@ vlanLinks: [{links}]
                 Step::Bfd => {
                     host.view.peers_down.remove(&from);
                     if !is_old_release {
-                        host.peers.record_bfd(self.now, from.clone(), Some(runs));
+                        let trailer = audience.contains(&host.view.host).then_some(runs);
+                        host.peers.record_bfd(self.now, from.clone(), trailer);
                     }
                 }
-                Step::Report if has_management && host.has_management => {
+                Step::Report
+                    if has_management && host.has_management && host.running.cluster == cluster =>
+                {
                     host.peers.record_report(self.now, from.clone(), runs);
                 }
                 _ => {}
@@ -346,8 +407,13 @@ vlanLinks: [{links}]
             Step::Restart,
             Step::RestartFromOldDisk,
         ];
+        (0..HOSTS.len()).try_for_each(|at| self.step(Step::Rejoin, at))?;
         for _ in 0..STEPS {
-            let rare = self.random.pick(&rare);
+            let rare = match self.random.below(20) {
+                0 => Step::NewCluster,
+                1..=6 => Step::Rejoin,
+                _ => self.random.pick(&rare),
+            };
             let steps = [
                 rare,
                 Step::Change,
@@ -364,7 +430,7 @@ vlanLinks: [{links}]
             self.step(step, at)?;
         }
         self.hosts.iter_mut().for_each(|host| host.has_management = true);
-        for step in [Step::Install, Step::Bfd, Step::Report] {
+        for step in [Step::Rejoin, Step::Install, Step::Bfd, Step::Report] {
             (0..HOSTS.len()).try_for_each(|at| self.step(step, at))?;
         }
         let waits = self.hosts.iter().find(|host| host.view.quarantine != Quarantine::default());
@@ -373,15 +439,19 @@ vlanLinks: [{links}]
 }
 
 fn no_tunnel_joins_two_tenants(from: &Host, to: &Host) -> Verdict {
-    let (older, newer) =
-        if from.running.revision < to.running.revision { (from, to) } else { (to, from) };
-    if newer.is_old_release {
+    let age = |host: &Host| (host.running.cluster, host.running.revision);
+    let (older, newer) = if age(from) < age(to) { (from, to) } else { (to, from) };
+    let is_one_cluster = older.running.cluster == newer.running.cluster;
+    // Hosts that know nothing of each other are like standalone hosts, which are not covered.
+    let knows_older = newer.has_member(older) || newer.survived == Some(older.running.cluster);
+    if newer.is_old_release || !(is_one_cluster || knows_older && older.has_member(newer)) {
         return Ok(());
     }
     for vni in from.sends(to).into_iter().filter(|vni| to.accepts(from, *vni)) {
         let leak = |what| Err(format!("leak from {} to {}: {what}", from.view.host, to.view.host));
         let (was, is) = (older.tenant(vni), newer.tenant(vni));
-        if was != is {
+        // A new cluster numbers its revisions anew.
+        if was.0 != is.0 || is_one_cluster && was.1 != is.1 {
             return leak(format!(
                 "VNI {vni} joins {} of revision {} and {} of {}",
                 was.0, was.1, is.0, is.1

@@ -17,6 +17,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::compile::PathTable;
@@ -237,9 +238,9 @@ impl Machine {
         }
     }
 
-    /// Sets the trailer of the BFD packets to hosts.
-    pub fn set_trailer(&mut self, trailer: Option<Trailer>) {
-        self.net.trailer = trailer;
+    /// Sets the trailer of the BFD packets to the hosts in `audience`. Other peers get none.
+    pub fn set_trailer(&mut self, trailer: Option<Trailer>, audience: Arc<BTreeSet<Name>>) {
+        (self.net.trailer, self.net.audience) = (trailer, audience);
     }
 
     /// Runs all expired timers. [`Self::due`] is later than `now` afterwards.

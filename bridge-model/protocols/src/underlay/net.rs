@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use ipnet::IpNet;
 
 use bridge_model::compile::{PathTable, UnderlayLinkTable};
-use bridge_model::types::{InterfaceId, MacAddr, UnderlayId, VlanId};
+use bridge_model::types::{InterfaceId, MacAddr, Name, UnderlayId, VlanId};
 use wire::bfd::Trailer;
 use wire::ethernet::{self, MIN_FRAME_LEN};
 use wire::ip::{ETHER_TYPE_IPV4, ETHER_TYPE_IPV6};
@@ -110,8 +111,9 @@ pub(super) struct Net {
     /// The next hops that are routers: they lead to a peer with another address.
     pub(super) routers: BTreeSet<LinkAddress>,
     pub(super) actions: VecDeque<Action>,
-    /// The trailer to append to BFD packets sent to other Sluice hosts.
+    /// The trailer to append to BFD packets sent to the hosts in `audience`.
     pub(super) trailer: Option<Trailer>,
+    pub(super) audience: Arc<BTreeSet<Name>>,
 }
 
 impl Net {

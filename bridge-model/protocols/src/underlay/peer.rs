@@ -168,8 +168,8 @@ impl Peer {
         let mut has_left = false;
         for (index, path) in paths {
             let mut payload = control.build();
-            payload
-                .extend(net.trailer.filter(|_| self.is_host).into_iter().flat_map(Trailer::build));
+            let trailer = net.trailer.filter(|_| self.is_host && net.audience.contains(&self.name));
+            payload.extend(trailer.into_iter().flat_map(Trailer::build));
             payload.extend(self.path_trailer(index).iter().flat_map(PathTrailer::build));
             let copy = u16::try_from(index).ok().filter(|_| is_copied).unwrap_or(0);
             let packet = watch.packet((self.local, self.remote), &payload, copy);

@@ -151,8 +151,8 @@ enum Order {
     Site(Box<Facts>),
     /// All workers run the tables of the newest site.
     Runs,
-    /// Set the trailer that is appended to BFD packets to announce this host's revision.
-    Trailer(Option<Trailer>),
+    /// Set the trailer that is appended to BFD packets to announce this host's revision to these hosts.
+    Trailer(Option<Trailer>, Arc<BTreeSet<Name>>),
     /// Send these frames, each to a bridge port.
     Announce(Vec<Announcement>),
     /// Send these frames unchanged. On a LAG, any distributing member may be used.
@@ -314,11 +314,15 @@ impl ProtocolHandle {
         self.orders.put(Order::Runs);
     }
 
-    /// Sets the site revision that this host announces in its BFD packets. Does not block.
-    pub fn announce_revision(&self, runs: Option<(ClusterId, Revision)>) {
+    /// Sets the site revision that this host announces in its BFD packets to `audience`. Does not block.
+    pub fn announce_revision(
+        &self,
+        runs: Option<(ClusterId, Revision)>,
+        audience: Arc<BTreeSet<Name>>,
+    ) {
         let trailer =
             runs.map(|(ClusterId(cluster), Revision(revision))| Trailer { cluster, revision });
-        self.orders.put(Order::Trailer(trailer));
+        self.orders.put(Order::Trailer(trailer, audience));
     }
 
     /// Returns a function with which any thread can queue paced announcements. It does not block.

@@ -159,7 +159,7 @@ impl Thread {
                     newest = Some(facts);
                 }
                 Order::Runs => runs = true,
-                Order::Trailer(trailer) => self.underlay.machine.set_trailer(trailer),
+                Order::Trailer(trailer, to) => self.underlay.machine.set_trailer(trailer, to),
                 Order::Announce(frames) => self.transmitter.announcements.extend(frames),
                 Order::Probe(frames) => self.probe(frames),
                 Order::Send(frames) => {

@@ -4,14 +4,17 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use bridge_model::reuse::Marker;
+use bridge_model::reuse::{Lineage, Marker};
 use parking_lot::Mutex;
 
 use super::{SiteStore, WriteError, durable};
 
+const MARKER: &str = "reuse";
+const LINEAGE: &str = "lineage";
+
 #[derive(Debug)]
 pub(super) struct MarkerFile {
-    path: PathBuf,
+    state: PathBuf,
     /// The reuse marker to store next. The lock is never held during a disk write, because the control thread takes it.
     wanted: Mutex<Marker>,
     stored: Mutex<Marker>,
@@ -19,17 +22,25 @@ pub(super) struct MarkerFile {
 
 impl MarkerFile {
     pub(super) fn open(state: &Path) -> Self {
-        let path = state.join("reuse");
-        let text = fs::read_to_string(&path).unwrap_or_default();
-        let marker = Marker::parse(&text).unwrap_or_default();
-        Self { path, wanted: Mutex::new(marker.clone()), stored: Mutex::new(marker) }
+        let read = |file: &str| fs::read_to_string(state.join(file)).unwrap_or_default();
+        let mut marker = Marker::parse(&read(MARKER)).unwrap_or_default();
+        marker.lineage = Lineage::parse(&read(LINEAGE)).unwrap_or_default();
+        Self {
+            state: state.to_owned(),
+            wanted: Mutex::new(marker.clone()),
+            stored: Mutex::new(marker),
+        }
     }
 
     pub(super) fn flush(&self) -> Result<(), WriteError> {
         let mut stored = self.stored.lock();
         let wanted = self.wanted.lock().clone();
+        if stored.lineage != wanted.lineage {
+            durable::replace(&self.state.join(LINEAGE), wanted.lineage.to_string().as_bytes())?;
+            stored.lineage.clone_from(&wanted.lineage);
+        }
         if *stored != wanted {
-            durable::replace(&self.path, format!("{wanted}\n").as_bytes())?;
+            durable::replace(&self.state.join(MARKER), format!("{wanted}\n").as_bytes())?;
             *stored = wanted;
         }
         Ok(())

@@ -77,9 +77,10 @@ fn peer_bfd_trailer_is_reported_when_new_and_again_before_the_session_recovers()
     let trailer = Some(wire::bfd::Trailer { cluster: [7; 16], revision: 9 });
     for family in [4, 6] {
         let (mut world, tables) = established(family, (100, 3));
-        let events = |world: &mut World| {
+        let peer = tables[1].peers[0].name.as_str();
+        let events = |world: &mut World, audience: &str| {
             world.clear();
-            world.hosts[1].machine.set_trailer(trailer);
+            world.hosts[1].machine.set_trailer(trailer, BTreeSet::from([name(audience)]).into());
             world.run(5 * S);
             let kinds = world.events(0).into_iter().filter_map(|event| match event {
                 Action::Trailer { trailer: heard, .. } if heard == trailer => Some("trailer"),
@@ -89,9 +90,10 @@ fn peer_bfd_trailer_is_reported_when_new_and_again_before_the_session_recovers()
             });
             kinds.collect::<Vec<_>>()
         };
-        assert_eq!(events(&mut world), ["trailer"]);
+        assert!(events(&mut world, "another").is_empty());
+        assert_eq!(events(&mut world, peer), ["trailer"]);
         world.restart(1, &tables[1]);
-        assert_eq!(events(&mut world), ["down", "trailer", "up"]);
+        assert_eq!(events(&mut world, peer), ["down", "trailer", "up"]);
     }
 }
 
