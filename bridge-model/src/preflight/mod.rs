@@ -7,4 +7,5 @@ pub mod capacity;
 pub mod drain;
 pub mod impact;
 pub mod lint;
+pub mod tags;
 pub mod truncation;

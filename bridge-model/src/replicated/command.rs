@@ -244,6 +244,11 @@ pub enum Refusal {
     /// The limits of the credential exclude the object.
     #[error("{object} is outside the scope of this credential ({scope}): use another credential")]
     OutOfScope { object: ObjectRef, scope: Box<Scope> },
+    /// Changing the object would affect something that the limits of the credential exclude.
+    #[error(
+        "{object} reaches {beyond}, which is outside the scope of this credential ({scope}): keep the two apart, or use another credential"
+    )]
+    ReachesBeyondScope { object: ObjectRef, beyond: ObjectRef, scope: Box<Scope> },
     /// The request id was used for something else.
     #[error("the request id {0:?} was used for another request: use a new id for each")]
     RequestIdReused(String),

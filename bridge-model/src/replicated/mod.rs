@@ -17,6 +17,7 @@ mod history;
 mod members;
 mod owners;
 mod pending;
+mod reach;
 mod requests;
 mod rotation;
 mod scope;

@@ -36,7 +36,7 @@ impl Scope {
         self.is_empty() || role == ApiRole::Provisioner
     }
 
-    fn limits_vlans(&self) -> bool {
+    pub(super) fn limits_vlans(&self) -> bool {
         !self.gateway_bridges.is_empty() || self.vids.is_some()
     }
 
@@ -82,7 +82,8 @@ impl Scope {
         }
     }
 
-    /// Checks that the limits allow `changes`, which turn the site `before` into `after`.
+    /// Checks that the limits allow `changes`, which turn the site `before` into `after`. This rule of log
+    /// version 3 is frozen; [`Self::check_reach`] adds to it.
     pub(super) fn check(
         &self,
         before: &Topology,
@@ -103,12 +104,11 @@ impl Scope {
                     || change.before.as_ref().is_none_or(may_take)
                         && change.after.as_ref().is_none_or(|object| self.covers(after, object)))
         };
-        changes.iter().find(|change| !is_allowed(change)).map_or(Ok(()), |change| {
-            Err(Refusal::OutOfScope {
-                object: change.object.clone(),
-                scope: Box::new(self.clone()),
-            })
-        })
+        changes.iter().find(|change| !is_allowed(change)).map_or(Ok(()), |it| Err(self.refuse(it)))
+    }
+
+    pub(super) fn refuse(&self, change: &ObjectChange) -> Refusal {
+        Refusal::OutOfScope { object: change.object.clone(), scope: Box::new(self.clone()) }
     }
 
     /// Whether an object of `site` affects only the allowed VLANs. A bridge affects every VLAN that is linked to it.
@@ -127,7 +127,7 @@ impl Scope {
         }
     }
 
-    fn covers_link(&self, key: &LinkKey) -> bool {
+    pub(super) fn covers_link(&self, key: &LinkKey) -> bool {
         (self.gateway_bridges.is_empty() || self.gateway_bridges.contains(&key.gateway_bridge))
             && self.vids.as_ref().is_none_or(|vids| vids.contains(key.vid))
     }

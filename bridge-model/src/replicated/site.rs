@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{
-    Action, Answer, AnsweredRequest, Author, Cause, Change, Changed, Command, ObjectChange,
-    Outcome, PendingConfirm, Record, Refusal, Replicated, RequestId, Scope, Stamp, WallTime, edit,
+    Action, Answer, AnsweredRequest, Author, Cause, Change, Changed, Command, LogVersion,
+    ObjectChange, Outcome, PendingConfirm, Record, Refusal, Replicated, RequestId, Scope, Stamp,
+    WallTime, edit,
 };
 use crate::topology::{ObjectRef, Topology, check_after};
 use crate::types::Revision;
@@ -36,14 +37,15 @@ impl Replicated {
     /// current revision. Used for `validate_only`, and to compile before proposing.
     ///
     /// # Errors
-    /// Returns the refusal that the action would get.
+    /// Returns the refusal that the action would get by the rules of the newest log version. A log of an older version
+    /// may accept such an action from a limited credential, so the caller must not propose it.
     pub fn preview(
         &self,
         action: &Action,
         author: &Author,
     ) -> Result<(Arc<Topology>, Record), Refusal> {
         let plan = self.plan(action, author)?;
-        let topology = self.site_after(&plan, author)?;
+        let topology = self.site_after(&plan, author, LogVersion::NEWEST)?;
         let record = Record {
             revision: self.revision,
             at: self.clock,
@@ -210,7 +212,12 @@ impl Replicated {
     }
 
     /// The site after a plan, if the author may carry the plan out and the result is valid.
-    fn site_after(&self, plan: &Plan, author: &Author) -> Result<Arc<Topology>, Refusal> {
+    fn site_after(
+        &self,
+        plan: &Plan,
+        author: &Author,
+        rules: LogVersion,
+    ) -> Result<Arc<Topology>, Refusal> {
         let (before, changes) = (&self.topology, plan.objects.as_slice());
         if changes.is_empty() {
             return Ok(Arc::clone(before));
@@ -219,6 +226,9 @@ impl Replicated {
         before.index();
         let mut site = Topology::clone(before);
         site.apply_changes(changes);
+        if rules >= LogVersion::V4 {
+            author.scope.check_reach(before, &site, changes)?;
+        }
         author.scope.check(before, &site, changes)?;
         match plan.cause {
             Cause::Change | Cause::Rollback(_) => author.check_owners(before, changes)?,
@@ -244,7 +254,7 @@ impl Replicated {
             return Ok(Answer::Unchanged(self.revision));
         }
         let author = &command.author;
-        self.topology = self.site_after(&plan, author)?;
+        self.topology = self.site_after(&plan, author, self.log_version)?;
         let revision = Revision(index);
         self.stamp(&plan.objects, revision);
         // Record the owner, but not the limits, which would be repeated in every record.

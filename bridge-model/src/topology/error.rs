@@ -129,9 +129,9 @@ site_errors! {
         help: ("bind the access port elsewhere, or remove `native` from {other}"),
         spot: FieldPath::of("interface"), other: Some(other);
     TaggedTaken { object: ObjectRef, binding: Binding, other: ObjectRef } = "tagged_taken",
-        meaning: "Tagged frames of one interface are claimed by a trunk and by an access port of a bridge with `dot1qTunnel`.",
-        message: ("{object}: its bridge has `dot1qTunnel`, but tagged frames of {binding} already belong to {other}"),
-        help: ("bind the access port elsewhere, or remove `dot1qTunnel` from its bridge"),
+        meaning: "Tagged frames of one interface are claimed by a trunk and by an access port of a bridge with `dot1qTunnel` or `transparent`.",
+        message: ("{object}: its bridge has `dot1qTunnel` or `transparent`, but tagged frames of {binding} already belong to {other}"),
+        help: ("bind the access port elsewhere, or remove that key from its bridge"),
         spot: FieldPath::of("interface"), other: Some(other);
     NativeNotAllowed { object: ObjectRef, vid: VlanId } = "native_not_allowed",
         meaning: "The native VID of a trunk is not in its allowed list.",

@@ -8,6 +8,7 @@ mod fast_validation;
 mod incremental;
 mod owners;
 mod properties;
+mod reach;
 
 use bridge_model::replicated::{
     Action, Answer, Author, Change, Changed, Command, Edit, Etag, Object, Preconditions, Presence,

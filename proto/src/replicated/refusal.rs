@@ -27,7 +27,8 @@ impl From<&Refusal> for Failure {
             Refusal::OtherOwner { object, owner } => {
                 failure(ErrorReason::ResourceExists).with("object", object).with("owner", owner)
             }
-            Refusal::OutOfScope { object, scope } => {
+            Refusal::OutOfScope { object, scope }
+            | Refusal::ReachesBeyondScope { object, scope, .. } => {
                 failure(ErrorReason::RoleInsufficient).with("object", object).with("scope", scope)
             }
             Refusal::RequestIdReused(_) | Refusal::RequestRefused(_) => {

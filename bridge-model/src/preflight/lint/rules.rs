@@ -3,6 +3,7 @@
 use super::capacity::{self, Loads};
 use super::{Incompatibility, Problem, Warning};
 use crate::lacp::Mode;
+use crate::preflight::tags::exposed_trunk;
 use crate::topology::{
     ControlPlane, Index, Kind, LinkKey, MacPolicy, ObjectRef, Topology, TrunkPort, TunnelZone,
     VlanSet,
@@ -130,9 +131,7 @@ impl Rules<'_> {
             }
             Check::Link(key) => self.link(&site.vlan_links.get(key)?.key),
             Check::NativeService(name) => self.native_service_vlan(site.trunks.get(name)?),
-            Check::PortBinding(name) => {
-                site.access_ports.get(name)?.binding.is_none().then_some(Problem::PortUnbound)
-            }
+            Check::PortBinding(name) => self.port_binding(name),
             Check::PortMacs(name) => {
                 let port = site.access_ports.get(name)?;
                 let policy = port.mac_policy.and(site.bridges.get(&port.bridge)?.mac_policy);
@@ -216,7 +215,29 @@ impl Rules<'_> {
         self.index.statics_of_port(port).next().is_some()
     }
 
+    fn owner(&self, kind: Kind, id: impl std::fmt::Display) -> Option<&Name> {
+        self.site.owner_of(&ObjectRef::new(kind, id))
+    }
+
+    fn port_binding(&self, name: &Name) -> Option<Problem> {
+        let Some(binding) = &self.site.access_ports.get(name)?.binding else {
+            return Some(Problem::PortUnbound);
+        };
+        let trunk = self.index.trunks_on(binding).next()?;
+        if exposed_trunk(self.site, name).is_some() {
+            return Some(Problem::TagsReachTrunk(trunk.clone()));
+        }
+        (self.owner(Kind::AccessPort, name) != self.owner(Kind::Trunk, trunk))
+            .then(|| Problem::OwnersShareInterface(trunk.clone()))
+    }
+
     fn link(&self, key: &LinkKey) -> Option<Problem> {
+        let bridge = &self.site.vlan_links[key].bridge;
+        if let Some(owner) = self.owner(Kind::Bridge, bridge)
+            && self.owner(Kind::VlanLink, key).is_some_and(|own| own != owner)
+        {
+            return Some(Problem::ForeignBridge { bridge: bridge.clone(), owner: owner.clone() });
+        }
         let mut trunks = self.trunks(&key.gateway_bridge).peekable();
         trunks.peek()?;
         trunks.all(|trunk| !trunk.allows(key.vid)).then(|| Problem::VidNotAllowed {

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::rules::Check;
-use crate::topology::{Attachment, Bridge, GatewayBridge, Index, Kind, Topology, TunnelZone};
+use crate::topology::{
+    Attachment, Bridge, GatewayBridge, Index, Kind, LinkKey, Topology, TrunkPort, TunnelZone,
+};
 use crate::types::{Name, SharedMap};
 
 #[derive(Default)]
@@ -22,6 +24,7 @@ impl<'a> Stale<'a> {
         let mut search = Search { before, site, index, stale, gateways, trunks_of };
         search.attachments();
         search.bridges();
+        search.owners();
         search.overlay();
         search.trunks();
         let mut stale = search.stale;
@@ -82,11 +85,35 @@ impl<'a> Search<'a> {
             self.stale.bridges.insert(name);
             self.stale.checks.insert(Check::Seeds(name.clone()));
             self.trunks_of.extend(index.links_of_bridge(name).map(|key| &key.gateway_bridge));
-            let policy =
-                |bridge: Option<&Bridge>| bridge.map(|it| it.mac_policy).unwrap_or_default();
+            let policy = |bridge: Option<&Bridge>| {
+                bridge.map(|it| (it.mac_policy, it.transparent)).unwrap_or_default()
+            };
             if policy(old) != policy(new) {
                 self.stale.add(Kind::AccessPort, index.ports_of_bridge(name));
             }
+        }
+    }
+
+    fn owners(&mut self) {
+        let Self { before, site, index, .. } = *self;
+        for object in before.metadata_differences(site) {
+            let checks = &mut self.stale.checks;
+            match (object.kind, object.id.parse::<Name>()) {
+                (Kind::VlanLink, _) => checks.extend(LinkKey::from_id(&object.id).map(Check::Link)),
+                (Kind::Bridge, Ok(name)) => {
+                    checks.extend(index.links_of_bridge(&name).cloned().map(Check::Link));
+                }
+                (Kind::AccessPort, Ok(name)) => _ = checks.insert(Check::PortBinding(name)),
+                (Kind::Trunk, Ok(name)) => self.ports_beside(site.trunks.get(&name)),
+                _ => {}
+            }
+        }
+    }
+
+    /// Collects the access ports on the interface of a trunk.
+    fn ports_beside(&mut self, trunk: Option<&TrunkPort>) {
+        if let Some(binding) = trunk.and_then(TrunkPort::binding) {
+            self.stale.add(Kind::AccessPort, self.index.ports_on(binding));
         }
     }
 
@@ -141,6 +168,7 @@ impl<'a> Search<'a> {
         self.gateways.extend(gateways.map(|gateway| &gateway.name));
         for trunk in versions(&before.trunks, &site.trunks) {
             self.stale.add(Kind::Trunk, [&trunk.name]);
+            self.ports_beside(Some(trunk));
             self.gateways.insert(&trunk.gateway_bridge);
         }
         let lags: BTreeSet<_> = versions(&before.lags, &site.lags).map(|lag| &lag.name).collect();

@@ -48,6 +48,12 @@ pub enum Problem {
     VidNotAllowed { gateway_bridge: Name, vid: VlanId },
     #[error("it is bound to no interface")]
     PortUnbound,
+    #[error("its bridge is `transparent`, so its end hosts can send into every VLAN of trunks/{0}")]
+    TagsReachTrunk(Name),
+    #[error("it shares its interface with trunks/{0}, and the two have different owners")]
+    OwnersShareInterface(Name),
+    #[error("it leads into bridges/{bridge}, which belongs to another owner, {owner}")]
+    ForeignBridge { bridge: Name, owner: Name },
     #[error("`staticMacsOnly` holds for it and it has no static MAC, so it drops every frame")]
     NoSourceAllowed,
     #[error(
@@ -97,6 +103,9 @@ impl Problem {
             Self::BridgeDeadEnd => "have only one port, VLAN link or tunnel",
             Self::NoTrunk => "have no trunk",
             Self::TrunkUnbound | Self::PortUnbound => "are bound to no interface",
+            Self::TagsReachTrunk(_) => "can send into every VLAN of a trunk",
+            Self::OwnersShareInterface(_) => "share an interface with another owner's trunk",
+            Self::ForeignBridge { .. } => "lead into another owner's bridge",
             Self::LagEmpty => "are on a LAG without members",
             Self::NothingAllowed => "allow no VLAN",
             Self::NativeLeavesTagged(_) => "send their native VLAN tagged",
@@ -149,6 +158,12 @@ impl Warning {
                 "add an access port or a VLAN link, or remove the bridge"
             }
             Problem::NoTrunk => "add a trunk that names it as `gatewayBridge`",
+            Problem::TagsReachTrunk(_) => {
+                "bind it elsewhere, or remove `transparent` from its bridge"
+            }
+            Problem::OwnersShareInterface(_) | Problem::ForeignBridge { .. } => {
+                "remove the one that does not belong there, or give both the same `owner`"
+            }
             Problem::LagEmpty => "add `members` to the LAG",
             Problem::NothingAllowed => {
                 "list VIDs in `allowed`, or leave the key out to allow every linked VLAN"

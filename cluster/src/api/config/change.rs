@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::preflight::capacity::Meter;
+use bridge_model::preflight::tags;
 use bridge_model::replicated::{
     Action, Answer, Author, Change, Member, MemberRole, NodeId, ObjectChange, Refusal, Replicated,
     RequestId, WallTime,
@@ -28,6 +29,9 @@ use crate::host::SILENCE;
 
 /// How long a response waits for the workers to apply the change.
 const PROGRAM_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// An action that every release refuses. Proposing it uses up a request ID, or fetches the answer that the ID has had.
+const VOID: Action = Action::Rollback { to: Revision(u64::MAX), expected: None };
 
 /// The options of a change request.
 #[derive(Clone, Debug)]
@@ -183,14 +187,23 @@ impl Changer {
             }
             planned = preview(&state).await?;
         }
-        if planned.is_err() && options.request.is_some() && !options.validate_only {
+        if let Err(refusal) = &planned
+            && options.request.is_some()
+            && !options.validate_only
+        {
             // Propose it anyway, so that the log records the refusal and a duplicate of the request that is still in
             // flight cannot succeed.
-            return self.propose_unchecked(action, options, begun).await;
+            let is_limited = options.author.scope.is_limited();
+            return self.propose_unchecked(action, options, begun).await.map_err(|rejected| {
+                let is_void =
+                    is_limited && rejected.failure.reason == ErrorReason::RevisionCompacted;
+                if is_void { refusal.clone().into() } else { rejected }
+            });
         }
         let Plan { site, objects, differences, is_owned } = planned?;
         let idle = differences.is_empty();
         if !idle {
+            check_tags(&action, &state.topology, &site)?;
             check_capacity(&self.meter, &action, &state.topology, &site).await?;
         }
         let mut notes = if is_owned {
@@ -251,6 +264,8 @@ impl Changer {
         options: ChangeOptions,
         begun: Instant,
     ) -> Result<Outcome, Rejected> {
+        // Before log version 4, only the local check enforces all the limits of a credential.
+        let action = if options.author.scope.is_limited() { VOID } else { action };
         let proposed = self.backend.propose(action, options.author, options.request).await?;
         self.replay(&proposed.answer, Some(proposed.leader), begun).await
     }
@@ -332,6 +347,15 @@ fn outdated_note(state: &Replicated, answer: &Answer) -> Option<String> {
         "this request id was already answered, at revision {revision}, and {object} has changed since: \
          to make the change again, use a new id"
     ))
+}
+
+/// Checks that a change lets no further access port send into the VLANs of a trunk. An earlier site may be restored.
+fn check_tags(action: &Action, before: &Topology, after: &Topology) -> Result<(), Refusal> {
+    let errors = tags::newly_exposed(before, after);
+    match action {
+        Action::Change(_) if !errors.is_empty() => Err(Refusal::Limits(errors)),
+        _ => Ok(()),
+    }
 }
 
 /// Checks that `action` stays within the capacity limits when it changes the site from `before` to `after`.
