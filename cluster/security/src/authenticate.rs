@@ -22,6 +22,7 @@ use tower::{BoxError, Layer, Service};
 
 use super::accept::Origin;
 use super::audit::{Audit, Entry};
+use super::expiry::ClientCertificates;
 use super::identity::{Certified, ClientIdentity};
 use super::token::{ApiToken, TokenError};
 use super::{Caller, roles, stream};
@@ -60,6 +61,7 @@ pub struct Authenticator {
     wall: Wall,
     audit: Option<Audit>,
     refused: Arc<AtomicU64>,
+    clients: Arc<ClientCertificates>,
 }
 
 impl fmt::Debug for Authenticator {
@@ -73,7 +75,13 @@ impl Authenticator {
     /// callers that lack the required role are recorded in `audit`. Unauthenticated ones are only counted, so that they
     /// cannot flood the log.
     pub fn new(state: ReadState, wall: Wall, audit: Option<Audit>) -> Self {
-        Self { state, wall, audit, refused: Arc::default() }
+        Self { state, wall, audit, refused: Arc::default(), clients: Arc::default() }
+    }
+
+    /// Records the accepted certificates in `clients`.
+    #[must_use]
+    pub fn recording(self, clients: Arc<ClientCertificates>) -> Self {
+        Self { clients, ..self }
     }
 
     /// Returns a Tower layer that authenticates requests.
@@ -131,6 +139,7 @@ impl Authenticator {
                 identity.name, identity.cluster
             )));
         }
+        self.clients.record(certified, (self.wall)());
         Ok(identity.role)
     }
 

@@ -1,11 +1,14 @@
 //! Decides when to warn about a certificate's expiry, and which remedy to suggest.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bridge_model::replicated::WallTime;
 use bridge_model::text::Quoted;
 use bridge_model::types::Name;
+use parking_lot::Mutex;
 
+use super::identity::{Certified, ClientIdentity};
 use super::{format_time, identity, pki};
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
@@ -26,6 +29,8 @@ pub enum Usage {
     ClientCa,
     /// A server certificate, a certificate of its chain, or a trusted CA that the operator has installed.
     Operator,
+    /// Identifies a controller to this host's API.
+    Client,
 }
 
 impl Usage {
@@ -37,6 +42,7 @@ impl Usage {
             Self::PeerCa => "peer-ca",
             Self::ClientCa => "client-ca",
             Self::Operator => "operator",
+            Self::Client => "client",
         }
     }
 }
@@ -71,6 +77,32 @@ impl InUse {
     }
 }
 
+/// The certificates that controllers have recently presented to this host. The cluster keeps no list of those that it has
+/// issued. A controller is a client with an owner, so a person's short-lived certificate raises no warning.
+#[derive(Debug, Default)]
+pub struct ClientCertificates(Mutex<BTreeMap<String, (InUse, WallTime)>>);
+
+impl ClientCertificates {
+    /// How long a certificate counts as in use after a request.
+    const MEMORY_MS: u64 = 60 * 60 * 1000;
+
+    pub(crate) fn record(&self, certified: &Certified<ClientIdentity>, now: WallTime) {
+        let Certified { ref identity, fingerprint, not_before, not_after, .. } = *certified;
+        if identity.scope.owner.is_some() {
+            let subject = identity.name.clone();
+            let held = InUse { usage: Usage::Client, subject, fingerprint, not_before, not_after };
+            self.0.lock().insert(identity.name.clone(), (held, now));
+        }
+    }
+
+    /// The certificate that each controller has presented last.
+    pub fn in_use(&self, now: WallTime) -> Vec<InUse> {
+        let mut all = self.0.lock();
+        all.retain(|_, (_, seen)| now.0.abs_diff(seen.0) <= Self::MEMORY_MS);
+        all.values().map(|(held, _)| held.clone()).collect()
+    }
+}
+
 /// The source of a member's renewed certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Renewal {
@@ -96,7 +128,7 @@ pub fn warnings(all: &[InUse], host: &Name, renewal: Renewal, now: WallTime) -> 
     let ends_with_ca = |leaf: &InUse| {
         let ca = match leaf.usage {
             Usage::Member => Usage::PeerCa,
-            Usage::Server => Usage::ClientCa,
+            Usage::Server | Usage::Client => Usage::ClientCa,
             Usage::PeerCa | Usage::ClientCa | Usage::Operator => return false,
         };
         all.iter().any(|other| other.usage == ca && other.not_after == leaf.not_after)
@@ -112,6 +144,7 @@ fn warning(held: &InUse, host: &Name, renewal: Renewal, now: WallTime) -> Expiry
         Usage::Server => format!("the API certificate of {host}"),
         Usage::PeerCa => "the CA for members".to_owned(),
         Usage::ClientCa => "the CA for API clients".to_owned(),
+        Usage::Client => format!("the certificate of the client {}", Quoted(&held.subject)),
         Usage::Operator => format!("your certificate {}", Quoted(&held.subject)),
     };
     let end = format_time(held.not_after);
@@ -130,6 +163,9 @@ fn warning(held: &InUse, host: &Name, renewal: Renewal, now: WallTime) -> Expiry
         }
         (Usage::PeerCa | Usage::ClientCa, _) => {
             "replace the CAs; see \"Rotate the CAs\" in docs/operate/security.md".to_owned()
+        }
+        (Usage::Client, _) => {
+            "give the client a new one from `sluice cluster certificate`".to_owned()
         }
         (Usage::Operator, _) => {
             "replace it in the `tls` folder; the files are read again without a restart".to_owned()
@@ -168,6 +204,33 @@ mod tests {
             assert!(!at(&held, end)[0].is_expired, "{usage:?}");
             assert!(at(&held, end + 1)[0].is_expired, "{usage:?}");
         }
+    }
+
+    #[test]
+    fn controllers_certificate_warns_until_it_is_replaced_or_out_of_use() {
+        use bridge_model::replicated::{ApiRole, ClusterId, Scope};
+
+        let (clients, now) = (ClientCertificates::default(), 80 * DAY_MS);
+        let present = |terms: &str, days: u64| {
+            let scope = Scope::from_terms([terms]).unwrap();
+            let (cluster, role) = (ClusterId::default(), ApiRole::Provisioner);
+            let certified = Certified {
+                identity: ClientIdentity { cluster, name: "neutron".to_owned(), role, scope },
+                key: [0; 32],
+                fingerprint: [0; 32],
+                not_before: WallTime(0),
+                not_after: WallTime(days * DAY_MS),
+                issuers: Vec::new(),
+            };
+            clients.record(&certified, WallTime(now));
+            at(&clients.in_use(WallTime(now)), now)
+        };
+
+        assert_eq!(present("vids=7", 100), []);
+        assert!(present("owner=cloud", 100)[0].message.contains("client \"neutron\" expires"));
+        assert_eq!(present("owner=cloud", 400), []);
+        let end = now + ClientCertificates::MEMORY_MS;
+        assert_eq!([end, end + 1].map(|at| clients.in_use(WallTime(at)).len()), [1, 0]);
     }
 
     #[test]

@@ -49,6 +49,8 @@ pub struct Certified<T> {
     pub identity: T,
     /// SHA-256 of the certificate's public key (the `SubjectPublicKeyInfo`).
     pub key: [u8; 32],
+    /// SHA-256 of the certificate.
+    pub fingerprint: [u8; 32],
     /// The start of the validity period.
     pub not_before: WallTime,
     /// The end of the validity period.
@@ -310,6 +312,7 @@ fn certified<T>(
     Ok(Certified {
         identity,
         key: Sha256::digest(certificate.public_key().raw).into(),
+        fingerprint: Sha256::digest(certificate.as_raw()).into(),
         not_before: wall(validity.not_before.timestamp())?,
         not_after: wall(validity.not_after.timestamp())?,
         issuers: vec![name_id(certificate.issuer())],

@@ -146,7 +146,8 @@ impl Api {
         let credentials = CredentialsService::new(Arc::clone(&backend), audit.clone());
         let wall = Arc::clone(&backend.options().wall);
         let member = Arc::clone(&backend);
-        let authenticator = Authenticator::new(Arc::new(move || member.state()), wall, audit);
+        let authenticator = Authenticator::new(Arc::new(move || member.state()), wall, audit)
+            .recording(backend.client_certificates());
         let (health, health_service) = tonic_health::server::health_reporter();
         let names = [
             "",

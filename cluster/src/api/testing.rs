@@ -186,6 +186,9 @@ impl Backend for FakeMember {
             ..NodeStatus::default()
         }
     }
+    fn client_certificates(&self) -> Arc<cluster_security::expiry::ClientCertificates> {
+        Arc::default()
+    }
     fn expiring(&self) -> Vec<cluster_security::expiry::Expiry> {
         Vec::new()
     }

@@ -15,6 +15,7 @@ use bridge_model::replicated::{Member, NodeId, Replicated};
 use cluster_mac_sync::{Limits, Registry};
 use cluster_raft::node::{NearlyFull, Node, NodeStatus, StateAt};
 use cluster_raft::store::Identity;
+use cluster_security::expiry::ClientCertificates;
 use cluster_security::reload::Material;
 use failover::coverage::{Coverage, Sightings, TrunkReports};
 use failover::member::Failed;
@@ -39,6 +40,7 @@ pub(crate) struct RemoteApi {
     pub(crate) address: Option<SocketAddr>,
     /// The listener's certificate and trusted CAs, once they are loaded.
     pub(crate) material: Option<Arc<Material>>,
+    pub(crate) clients: Arc<ClientCertificates>,
 }
 
 /// The state shared by all tasks of this member.

@@ -353,7 +353,7 @@ const FAMILIES: &[Family] = &[
     Family::gauge(
         "sluice_certificate_expiry_timestamp_seconds",
         &["usage"],
-        "When the first certificate of this usage expires, in Unix time: `member`, `api`, `peer-ca`, `client-ca` or `operator`.",
+        "When the first certificate of this usage expires, in Unix time: `member`, `api`, `peer-ca`, `client-ca`, `operator` or `client`.",
         |sample, out| {
             let mut all = sample.certificates.iter();
             all.try_for_each(|(usage, one)| out.seconds(&[usage.as_str()], one.expiry))

@@ -169,6 +169,11 @@ def _owners(report, trio):
              code(robot, "delete", "gatewayBridges/rack", "--force")]
     report.check("a limited token creates its VLANs, and nothing else even by force",
                  codes == [OK, DENIED, DENIED], codes)
+    local.cli("create", "bridges/ledger", "--owner", "finance")
+    trio.hashes_equal()
+    codes = [code(robot, "create", "vlanLinks/rack/705", "bridge=ledger", "--force", "--request-id", "once") for _ in range(2)]
+    report.check("it cannot link another owner's bridge, not by repeating the request either",
+                 codes[0] == DENIED and codes[1] != OK, codes)
     codes = [code(person, "apply", "--prune", "-f", "-", text=mine), code(person, "delete", "vlans", "rack/700"),
              code(person, "delete", "vlans", "rack/701", "--owner", "robot")]
     trio.hashes_equal()
@@ -179,6 +184,14 @@ def _owners(report, trio):
     report.check("the token is listed with its limits and without its secret",
                  "owner=robot kinds=bridges,vlanLinks vids=700-709" in listed and secret.strip() not in listed,
                  listed)
+    folder = trio.lab.path("clients")
+    # A certificate is backdated by an hour, so the short one starts in the last quarter of its lifetime.
+    for lifetime, warns in (("15m", True), ("7d", False)):
+        local.cli("cluster", "certificate", "cloud", "--role", "provisioner", "--owner", "cloud", "--lifetime", lifetime,
+                  "--directory", folder, "--replace")
+        code({"files": [f"{folder}/{file}" for file in ("ca.crt", "cloud.crt", "cloud.key")]}, "get", "hosts")
+        report.check(f"a controller's certificate for {lifetime} {'raises' if warns else 'clears'} CERTIFICATE_EXPIRING",
+                     trio.gateways["gw-b"].wait_reason("CERTIFICATE_EXPIRING", there=warns))
 
 
 def _audit(report, trio):

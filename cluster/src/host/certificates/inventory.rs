@@ -1,6 +1,8 @@
 //! Lists the certificates that this host presents and trusts, and those that expire soon.
 
-use cluster_security::expiry::{self, Expiry, InUse, Renewal, Usage};
+use std::sync::Arc;
+
+use cluster_security::expiry::{self, ClientCertificates, Expiry, InUse, Renewal, Usage};
 use cluster_security::hexadecimal;
 use cluster_security::pki::{self, Root};
 use proto::v1;
@@ -13,6 +15,10 @@ impl Cluster {
     /// The certificates of this host that have expired or soon will.
     pub fn expiring(&self) -> Vec<Expiry> {
         expiring(&self.shared)
+    }
+
+    pub(crate) fn client_certificates(&self) -> Arc<ClientCertificates> {
+        Arc::clone(&self.shared.remote_api.lock().clients)
     }
 
     /// See `GatewayCredentials.GetCredentials`.
@@ -61,6 +67,8 @@ fn in_use(shared: &Shared) -> Vec<InUse> {
         }
     }
     all.extend(cas(Root::Client, &client_cas));
+    let now = (shared.options.wall)();
+    all.extend(shared.remote_api.lock().clients.in_use(now));
     all
 }
 
