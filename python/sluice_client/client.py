@@ -75,8 +75,11 @@ class Client:
         return self._retry(lambda channel, seconds: method(channel)(request, timeout=seconds, metadata=self._metadata),
                            getattr(request, "request_id", ""))
 
+    def _request_timeout(self) -> float:
+        return self._timeout
+
     def _retry(self, attempt: Callable[[grpc.Channel, float], _Response], request_id: str = "") -> _Response:
-        attempts = Attempts(self._members, self._timeout, request_id)
+        attempts = Attempts(self._members, self._request_timeout(), request_id)
         while True:
             try:
                 return attempt(attempts.channel, attempts.seconds)

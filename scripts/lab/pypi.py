@@ -21,7 +21,8 @@ ENVIRONMENTS = {
     "ansible": ("ansible-core==2.19.4",),
     # Neutron imports eventlet without declaring it.
     "openstack": ("neutron==29.0.0", "networking-l2gw==22.0.0", "networking-baremetal==8.1.0", "python-openstackclient==10.5.0",
-                  "pymysql==1.2.4", "pyuwsgi==2.0.31", "eventlet==0.41.4", _GRPC, "googleapis-common-protos==1.76.0"),
+                  "networking-generic-switch==10.2.0", "pymysql==1.2.4", "pyuwsgi==2.0.31", "eventlet==0.41.4", _GRPC,
+                  "googleapis-common-protos==1.76.0"),
 }
 TOOLS = Path(os.environ.get("CARGO_TARGET_DIR") or Path(__file__).parents[2] / "target", "tools").absolute()
 

@@ -1,31 +1,48 @@
-"""The ML2 mechanism driver. It links the VLAN that `baremetal-l2vni` allocates for a baremetal port to the port's network."""
+"""The ML2 mechanism driver. It links the VLAN that `baremetal-l2vni` allocates for a baremetal port to the port's network.
+
+A switch driver moves the server's port as soon as a binding is committed, and Neutron asks no further driver once one has
+bound. So the link is made just before that commit, whichever driver has bound, and the commit fails without it.
+"""
 
 from collections.abc import Iterator
 from typing import Any
 
 import sqlalchemy
-from neutron.db import provisioning_blocks
+from neutron.db import provisioning_blocks, segments_db
 from neutron.db.models.provisioning_block import ProvisioningBlock
 from neutron.db.models.segment import NetworkSegment
 from neutron.db.models_v2 import Port
 from neutron.plugins.ml2.models import PortBindingLevel
-from neutron_lib import constants
+from neutron_lib import constants, exceptions
 from neutron_lib import context as neutron_context
 from neutron_lib.api.definitions import portbindings
-from neutron_lib.callbacks import resources
+from neutron_lib.callbacks import events, registry, resources
 from neutron_lib.db import api as db_api
 from neutron_lib.plugins.ml2 import api
+from oslo_config import cfg
 from oslo_log import log
 
 from ..errors import NoAnswer, SluiceError
 from . import reconciler
 from .plan import Vlan
+from .subports import SubportGuard
 
 LOG = log.getLogger(__name__)
 # The entity of the provisioning block that keeps a port DOWN until its link is ready.
 _BLOCK = "sluice"
 # How long the request that binds a port waits for that. Afterwards the periodic pass looks.
 _WAIT_SECONDS = 5.0
+_OVERLAYS = (constants.TYPE_GENEVE, constants.TYPE_VXLAN)
+# Any other mechanism driver may be one that configures switches.
+_HOST_DRIVERS = {"sluice", "ovn", "baremetal-l2vni", "openvswitch", "l2population", "sriovnicswitch", "macvtap"}
+
+
+class BindingRefused(exceptions.Conflict):
+    message = "Port %(port)s cannot be bound to VLAN %(vid)s, which Sluice has not linked to its network: %(cause)s"
+
+
+class BindingUnconfirmed(exceptions.ServiceUnavailable):
+    message = BindingRefused.message
 
 
 class MechanismDriver(api.MechanismDriver):
@@ -36,10 +53,13 @@ class MechanismDriver(api.MechanismDriver):
         self._reconciler.sources.append(self._wanted)
         self._reconciler.after_pass.append(self._activate)
         self._gateway_bridges: dict[str, str] = self._reconciler.options.physical_networks
+        self._subports = SubportGuard(self._gateway_bridges)
+        registry.subscribe(self._link_before_commit, resources.PORT, events.BEFORE_UPDATE)
 
     def bind_port(self, context: Any) -> None:
-        """Binds the VLAN if no switch driver before this one has. The link is made whichever driver binds it."""
-        if not _is_baremetal(context) or not context.binding_levels:
+        """Binds the VLAN only where nothing configures switches: a switch driver declines a port by not binding it."""
+        binds = self._reconciler.options.bind_ports
+        if not _is_baremetal(context) or not context.binding_levels or (_has_switch_driver() if binds is None else not binds):
             return
         for segment in context.segments_to_bind:
             if vlan := self._vlan(segment):
@@ -51,23 +71,72 @@ class MechanismDriver(api.MechanismDriver):
                 context.set_binding(segment[api.ID], portbindings.VIF_TYPE_OTHER, {})
                 return
 
+    def _link_before_commit(self, resource: str, event: str, trigger: object, payload: Any) -> None:
+        """Runs outside the transaction. Leaves each VLAN's error, or None, in the request's context for `_check_binding`."""
+        binding = payload.metadata.get("new_binding")
+        if binding is None or binding.vnic_type != portbindings.VNIC_BAREMETAL:
+            return
+        port, outcomes = payload.latest_state, dict[Vlan, SluiceError | None]()
+        payload.context.sluice_outcomes = outcomes
+        segments = segments_db.get_network_segments(payload.context.elevated(), port["network_id"], filter_dynamic=None)
+        is_overlay = any(segment[api.NETWORK_TYPE] in _OVERLAYS for segment in segments)
+        if not is_overlay or binding.vif_type == portbindings.VIF_TYPE_BINDING_FAILED:
+            return
+        # The event lacks the bound segment, so choose it as `baremetal-l2vni` does.
+        physical = port[portbindings.PROFILE].get(api.PHYSICAL_NETWORK) or _option("baremetal_l2vni", "default_physical_network")
+        for segment in segments:
+            if segment[api.PHYSICAL_NETWORK] == physical and (vlan := self._vlan(segment)):
+                try:
+                    self._reconciler.link(port["network_id"], [vlan])
+                    outcomes[vlan] = None
+                except SluiceError as error:
+                    outcomes[vlan] = error
+
+    def _check_binding(self, context: Any) -> None:
+        """Raises if the binding would put the server into a VLAN that may lead to another network."""
+        port, bottom = context.current, context.binding_levels[-1]
+        segment = bottom[api.BOUND_SEGMENT]
+        names = {"port": port["id"], "vid": segment[api.SEGMENTATION_ID]}
+        # Without a VLAN below it, networking-generic-switch takes the overlay's VNI for a VLAN.
+        if self._gateway_bridges and bottom[api.BOUND_DRIVER] == "genericswitch" and segment[api.NETWORK_TYPE] in _OVERLAYS:
+            raise BindingRefused(**names, cause="no VLAN was bound; check physical_network in the binding profile")
+        self._subports.check(context.plugin_context.session, segment[api.PHYSICAL_NETWORK],
+                             port.get("trunk_details", {}).get("sub_ports", ()))
+        if vlan := self._gateway_vlan(context.binding_levels):
+            error = getattr(context.plugin_context, "sluice_outcomes", {}).get(vlan, "it is not on the port's physical network")
+            if error is not None:
+                raise (BindingUnconfirmed if isinstance(error, NoAnswer) else BindingRefused)(**names, cause=error)
+
     def update_port_precommit(self, context: Any) -> None:
         if not _is_rebound(context):
             return
+        if context.binding_levels:
+            self._check_binding(context)
         block = (context.plugin_context, context.current["id"], resources.PORT, _BLOCK)
-        if len(context.binding_levels or ()) > 1 and self._vlan(context.bottom_bound_segment):
+        if vlan := self._gateway_vlan(context.binding_levels):
             provisioning_blocks.add_provisioning_component(*block)
         else:
             provisioning_blocks.remove_provisioning_component(*block)
+        # After the commit, the former segment may be gone.
+        context.sluice_vlan = vlan or self._gateway_vlan(context.original_binding_levels)
 
     def update_port_postcommit(self, context: Any) -> None:
-        if _is_rebound(context):
+        if getattr(context, "sluice_vlan", None):
             self._reconciler.update(context.current["network_id"])
             self._activate(context.current["id"], _WAIT_SECONDS)
 
-    def delete_port_postcommit(self, context: Any) -> None:
+    def delete_port_precommit(self, context: Any) -> None:
         if _is_baremetal(context):
+            context.sluice_vlan = self._gateway_vlan(context.binding_levels)
+
+    def delete_port_postcommit(self, context: Any) -> None:
+        if getattr(context, "sluice_vlan", None):
             self._reconciler.update(context.current["network_id"])
+
+    def _gateway_vlan(self, levels: list[dict[str, Any]] | None) -> Vlan | None:
+        """The VLAN of a binding that needs a gateway."""
+        segment = levels[-1][api.BOUND_SEGMENT] if levels and len(levels) > 1 else None
+        return self._vlan(segment) if segment else None
 
     def _vlan(self, segment: dict[str, Any]) -> Vlan | None:
         gateway_bridge = self._gateway_bridges.get(segment[api.PHYSICAL_NETWORK])
@@ -107,6 +176,16 @@ class MechanismDriver(api.MechanismDriver):
                 LOG.info("Port %s stays DOWN: %s", port, error)
                 if isinstance(error, NoAnswer):
                     return
+
+
+def _option(group: str, name: str) -> Any:
+    """An option of another driver, or None if that driver is not loaded."""
+    return getattr(getattr(cfg.CONF, group, None), name, None)
+
+
+def _has_switch_driver() -> bool:
+    others = set(cfg.CONF.ml2.mechanism_drivers) - _HOST_DRIVERS
+    return bool(others - {"baremetal"} or (others and _option("networking_baremetal", "enabled_devices")))
 
 
 def _is_baremetal(context: Any) -> bool:

@@ -26,6 +26,7 @@ from ..client import Client, Step
 from ..errors import NotFound, Refused, SluiceError
 from ..v1 import resources_pb2 as pb
 from ..v1.config_pb2 import DeleteResourceRequest
+from .impatient import ImpatientClient
 from .ovn import Ovn, Switch
 from .plan import Network, Vlan
 
@@ -37,6 +38,7 @@ OPTIONS = [
     cfg.StrOpt("key_file", help="Its private key."),
     cfg.StrOpt("owner", default="neutron", regex=r"\S", help="The owner of this cloud's objects in Sluice."),
     cfg.DictOpt("physical_networks", default={}, help="PHYSICAL_NETWORK:GATEWAY_BRIDGE, for baremetal ports."),
+    cfg.BoolOpt("bind_ports", help="Whether Sluice binds baremetal ports itself. By default, only without a switch driver."),
     cfg.IntOpt("timeout", default=20, min=1, help="Seconds for which a request to Sluice is retried."),
     cfg.IntOpt("sync_interval", default=30, min=1, help="Seconds between two passes over all networks."),
 ]
@@ -55,6 +57,7 @@ class Reconciler:
         self.options = cfg.CONF.sluice
         self.sources: list[Source] = []
         self.after_pass: list[Callable[[], None]] = []
+        self._is_maintenance = False
         registry.subscribe(self._start, resources.PROCESS, events.AFTER_INIT)
 
     # Both connect on first use, which is after Neutron has forked.
@@ -62,8 +65,9 @@ class Reconciler:
     @functools.cached_property
     def client(self) -> Client:
         options = self.options
-        return Client(options.endpoints, ca=options.ca_file, cert=options.cert_file, key=options.key_file,
-                      owner=options.owner, timeout=options.timeout)
+        kind = Client if self._is_maintenance else ImpatientClient
+        return kind(options.endpoints, ca=options.ca_file, cert=options.cert_file, key=options.key_file,
+                    owner=options.owner, timeout=options.timeout)
 
     @functools.cached_property
     def _ovn(self) -> Ovn:
@@ -71,12 +75,19 @@ class Reconciler:
 
     def check(self, network_id: str, vlans: Collection[Vlan]) -> None:
         """Raises `Refused` if Sluice would not join these VLANs to the network. Changes nothing."""
+        self._add(network_id, vlans, validate_only=True)
+
+    def link(self, network_id: str, vlans: Collection[Vlan]) -> None:
+        """Joins these VLANs to the network ahead of Neutron's commit. If that commit fails, the next pass undoes it."""
+        self._add(network_id, vlans, validate_only=False)
+
+    def _add(self, network_id: str, vlans: Collection[Vlan], *, validate_only: bool) -> None:
         def additions() -> list[Step]:
             return dataclasses.replace(self._read([network_id])[0][network_id], wanted=set(vlans)).additions()
         steps = additions()
         while steps:
             try:
-                self.client.batch(steps, validate_only=True)
+                self.client.batch(steps, validate_only=validate_only)
                 return
             except Refused:
                 # Another worker may have made or removed the bridge meanwhile.
@@ -184,6 +195,7 @@ class Reconciler:
 
     def _start(self, resource: str, event: str, trigger: object, payload: object = None) -> None:
         if isinstance(trigger, MaintenanceWorker):
+            self._is_maintenance = True
             threading.Thread(target=self._run, name="sluice", daemon=True).start()
 
     def _run(self) -> None:

@@ -68,12 +68,13 @@ class Cloud(OvnPair):
         site = super().overlay()
         return site | {"bridges": [bridge for bridge in site["bridges"] if bridge["name"] != "web"], "vlanLinks": []}
 
-    def boot(self, workers: int = 1) -> Neutron:
+    def boot(self, workers: int = 1, further: str = "") -> Neutron:
+        """`further` is configuration that overrides the guide's."""
         space = self.lab.namespace("central")
         self.central = Central(self.lab, space, self.management.attach("central", 20, space))
         credentials = Path(self.lab.path("credentials"))
         credentials.mkdir()
-        configuration = block("ini").replace("/etc/neutron/sluice", str(credentials))
+        configuration = block("ini", "[sluice]").replace("/etc/neutron/sluice", str(credentials)) + further
         neutron = self.neutron = Neutron(self.lab, space, self.central,
                                          configuration.replace("[sluice]", f"[sluice]\nsync_interval = {SYNC_SECONDS}"))
         # The API starts without Sluice, whose workers would poll all the while.

@@ -52,7 +52,8 @@ def _measure(report: Report, count: int) -> dict[str, float]:
         gateway = Gateway(lab, space, {"trunk": {"kind": "af_packet"}})
         gateway.start(_SITE)
         central = Central(lab, space, "127.0.0.1")
-        lines = [line for line in block("ini").splitlines() if not line.startswith(("endpoints", "ca_", "cert_", "key_"))]
+        lines = [line for line in block("ini", "[sluice]").splitlines()
+                 if not line.startswith(("endpoints", "ca_", "cert_", "key_"))]
         neutron = Neutron(lab, space, central,
                           "\n".join(lines).replace("[sluice]", f"[sluice]\nendpoints = unix:{gateway.socket}\ntimeout = 120"))
         neutron.sql(_ROWS.format(count=count))
