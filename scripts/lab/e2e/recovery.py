@@ -1,0 +1,70 @@
+"""From bare hosts back to a pair, by the commands of docs/operate/recovery.md."""
+
+import json
+import re
+from pathlib import Path
+
+from ..netns import LabError, wait_until
+from ..parts import Part, Tier
+from .pair import COMPUTE, GATEWAYS, WITNESS
+from .rack import PATIENCE, ROLES, Rack
+
+PART = Part(tier=Tier.CI)
+_PAGE = Path(__file__).parents[3] / "docs/operate/recovery.md"
+_FIRST = GATEWAYS[0]
+_HOSTS = {"gw-a": _FIRST, "gw-b": GATEWAYS[1], "w1": WITNESS, "node-1": COMPUTE}
+
+
+def run(report):
+    report.title("Recovery from the loss of all hosts")
+    with Rack(report) as rack:
+        rack.form()
+        old_disk = rack.snapshot(COMPUTE)
+        rack.vnis["red"], rack.vnis["blue"] = rack.vnis["blue"], rack.vnis["red"]
+        rack.change(_FIRST, "apply", "-f", "-", "--owner", "cloud", "--force", text=json.dumps(rack.tenants("red", "blue")))
+        site = _site(rack)
+        _follow(rack, "sluice export >")
+        for backup, restore in (("an export", "sluice apply --force"), ("a snapshot", "sluice cluster restore")):
+            _lose_all(rack)
+            rack.change(_FIRST, "apply", "-f", "-", text=json.dumps({"failover": rack.TIMERS}))
+            for words in ("sluice cluster init", restore, "sluice wait"):
+                _follow(rack, words)
+            rack.check(f"from {backup}: site and owners are back, and every VLAN passes", _site(rack) == site and rack.flows())
+            rack.wait_redundant()
+        plug = rack.unplug(_FIRST)
+        rack.check("the new pair fails over", rack.forwards_all(GATEWAYS[1]))
+        plug()
+
+        rack.kill(COMPUTE)
+        for name in GATEWAYS:
+            rack.gateways[name].wait_reason("TUNNEL_DOWN", seconds=PATIENCE)
+        rack.disks[COMPUTE].restore(old_disk.folder)
+        rack.boot(COMPUTE)
+        rack.check("a disk of the lost cluster, from before two tenants swapped VNIs, joins no tenants, and status says so",
+                   wait_until(lambda: "another cluster" in str(rack.messages(_FIRST, "REUSE_WAITING")), PATIENCE, 0.3))
+
+
+def _site(rack):
+    return [line for line in rack.gateways[_FIRST].cli("export").stdout.splitlines() if not line.startswith("#")]
+
+
+def _lose_all(rack):
+    for name in ROLES:
+        rack.kill(name)
+        rack.disks[name].wipe()
+    rack.boot(*ROLES)
+
+
+def _follow(rack, words):
+    """Runs the page's block that has these words, each line on the host that its comment names."""
+    (block,) = (text for text in re.findall(r"```sh\n(.*?)```", _PAGE.read_text(), re.DOTALL) if words in text)
+    output = ""
+    for line in block.strip().splitlines():
+        command, _, host = line.replace("backup.", rack.lab.path("backup.")).partition("# on ")
+        command, _, file = command.replace("TOKEN", output.strip()).partition(" > ")
+        done = rack.ask(_HOSTS[host or "gw-a"], *command.split()[1:], seconds=int(PATIENCE))
+        if done.returncode != 0:
+            raise LabError(f"`{line.strip()}` ends with {done.returncode}: {done.stdout}{done.stderr}")
+        output = done.stdout
+        if file:
+            Path(file.strip()).write_text(output)
