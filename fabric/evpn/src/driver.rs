@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep};
 use crate::adapter::Adapter;
 use crate::kernel::{Notice, Object, Request};
 use crate::netlink::{Backlog, Client, Monitor};
+use crate::segments::Placement;
 use crate::vty;
 
 /// Pause between iterations, so that the notifications of one change arrive together and other tasks can run.
@@ -30,10 +31,12 @@ const FIRST_REREAD: Duration = Duration::from_secs(5);
 /// reuses them.
 pub async fn run(session: Session, run_dir: PathBuf) -> io::Result<Infallible> {
     let (sender, probes) = mpsc::channel(1);
+    let (placed, placements) = mpsc::channel(1);
     let (anycast, wanted) = watch::channel(None);
     tokio::select! {
         never = vty::watch(&run_dir, wanted, sender) => match never {},
-        Err(error) = drive(&session, &anycast, probes) => Err(io::Error::new(error.kind(), format!("netlink: {error}"))),
+        never = vty::segments::watch(&run_dir, placed) => match never {},
+        Err(error) = drive(&session, &anycast, probes, placements) => Err(io::Error::new(error.kind(), format!("netlink: {error}"))),
     }
 }
 
@@ -56,6 +59,7 @@ async fn drive(
     session: &Session,
     anycast: &watch::Sender<Option<IpAddr>>,
     mut probes: Receiver<vty::Answer>,
+    mut placements: Receiver<Placement>,
 ) -> io::Result<Infallible> {
     let started = Instant::now();
     let mut adapter = Adapter::default();
@@ -97,6 +101,7 @@ async fn drive(
                     adapter.probe(started.elapsed(), probe);
                     adapter.record_unadvertised(unadvertised);
                 }
+                Some(placement) = placements.recv() => adapter.set_placement(placement),
                 ready = monitor.readable() => {
                     ready?.clear_ready();
                     sleep(PAUSE).await;

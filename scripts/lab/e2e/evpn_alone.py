@@ -29,7 +29,7 @@ _VTEP_V6 = "fd00:254::1"
 _ANYCAST = "10.254.0.100"
 _LEAVES = ["10.255.20.8", "10.255.20.9"]
 _ESI = "esi ARBITRARY 11:22:33:44:55:66:77:88:99"
-_LOCAL, _SINGLE, _MULTIHOMED = 1, 2, 3
+_LOCAL, _SINGLE, _MULTIHOMED, _IRREGULAR = 1, 2, 3, 4
 _ZONE = {"name": "dc", "kind": "vxlan", "hosts": ["gw-a"], "controlPlane": "evpn"}
 _SITE = {
     "hosts": [{"name": "gw-a", "vtep": _VTEP,
@@ -146,6 +146,26 @@ class Scene:
                lambda: self.sent_to(_MULTIHOMED), [vtep for vtep in _LEAVES if vtep != used])
         expect(report, "GoBGP has the local MAC", self.is_advertised, True)
 
+    def segments(self) -> None:
+        """The segments for which FRR gives the kernel no next-hop group. GoBGP's CLI cannot make a single-active one."""
+        first, second = _LEAVES
+        esi, mac = "esi ARBITRARY 44:44:44:44:44:44:44:44:44", numbered.address(_IRREGULAR)
+        station, per_segment = f"macadv {mac} 0.0.0.0 {esi} etag 0 label {VNI}", f"a-d {esi} etag 4294967295 label 0"
+
+        def goes_to(claim: str, vtep: str) -> None:
+            expect(self.report, claim, lambda: (remote_macs(self.gateway).get(mac), self.sent_to(_IRREGULAR)), ([vtep], [vtep]))
+        self.route(f"add {station}", first)
+        expect(self.report, "a segment without A-D routes is named", lambda: "44:44:44" in self.gateway.said("status"), True)
+        for vtep in _LEAVES:
+            self.route(f"add {per_segment} esi-label 0", vtep)
+        goes_to("without routes per EVI, the leaf that advertises the MAC gets its frames", first)
+        self.route(f"add {station}", second)
+        self.route(f"del {per_segment}", first)
+        goes_to("and the other after a mass withdrawal", second)
+        for vtep in _LEAVES:
+            self.route(f"del {station}", vtep)
+        expect(self.report, "the MAC goes with its route", lambda: mac in remote_macs(self.gateway), False)
+
     def tools(self) -> None:
         report, gateway = self.report, self.gateway
         self.frr.tell("configure", "router bgp 65001", "neighbor 192.0.2.9 peer-group fabric", "neighbor 192.0.2.9 shutdown",
@@ -243,6 +263,7 @@ def run(report: Report) -> None:
         with mock.patch.dict(os.environ, SLUICED=_confined(lab, scene.frr.folder)):
             scene.start()
             scene.routes()
+            scene.segments()
             scene.tools()
             scene.restarts()
             scene.overrun()

@@ -127,6 +127,9 @@ impl Adapter {
             self.bgp.record_activity(now);
         }
         for (vni, mac) in take(&mut self.changed.unadvertised) {
+            if self.placement.macs.contains_key(&(vni, mac)) {
+                self.changed.macs.insert((vni, mac));
+            }
             self.export.review(vni, mac, self.mirror.side(vni, mac));
         }
         for (vni, mac) in take(&mut self.changed.macs) {
@@ -143,7 +146,9 @@ impl Adapter {
         if self.mirror.side(vni, mac) == Some(Side::Local) || !self.vnis.contains(&vni) {
             return Some(Update::MacGone(vni, mac));
         }
-        self.mirror.remote(vni, mac).map(|remote| Update::Mac(vni, mac, remote))
+        let remote =
+            self.placement.macs.get(&(vni, mac)).cloned().or_else(|| self.mirror.remote(vni, mac));
+        remote.filter(|remote| !remote.vteps.is_empty()).map(|remote| Update::Mac(vni, mac, remote))
     }
 
     /// Reports `update` to the host. `None` means that the entry has disappeared, and defers its withdrawal.

@@ -6,6 +6,7 @@ mod bgp;
 mod export;
 mod import;
 mod mirror;
+mod placement;
 #[cfg(test)]
 mod tests;
 
@@ -32,6 +33,7 @@ pub(crate) struct Adapter {
     anycast_misses: u32,
     export: export::State,
     import: import::State,
+    placement: placement::State,
     problems: BTreeMap<&'static str, String>,
     outbox: Vec<Update>,
 }

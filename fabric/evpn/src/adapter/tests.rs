@@ -10,11 +10,13 @@ use nix::errno::Errno;
 use super::anycast::MISSES;
 use super::bgp::{MAX_SETTLING, QUIET, STALE_TIME};
 use super::export::RETRY;
+use super::placement::READINGS;
 use super::{Adapter, Neighbor, Probe};
 use crate::kernel::{
     Device, Endpoint, Entry, FdbNextHop, GROUP, IfIndex, Link, Notice, Object, Request, Role,
     Route, Target,
 };
+use crate::segments::Placement;
 
 const BRIDGE: IfIndex = 10;
 const PORT: IfIndex = 11;
@@ -282,6 +284,34 @@ fn remote_mac_tracks_its_next_hop_group_and_ip_addresses() {
     assert_eq!(rig.delete([member(8)]), [placed(&[9], &[])]);
     assert_eq!(rig.add([address(Some(mac()))]), [placed(&[9], &[77])]);
     assert_eq!(rig.delete([address(None)]), [placed(&[9], &[])]);
+}
+
+#[test]
+fn placement_overrides_the_kernel_while_it_has_the_mac() {
+    let mut rig = Rig::up();
+    rig.add(behind(9));
+    let mut place = |vteps: Option<Vec<IpAddr>>| {
+        let entry = vteps.map(|vteps| ((vni(), mac()), RemoteMac { vteps, ips: Vec::new() }));
+        rig.adapter
+            .set_placement(Placement { macs: entry.into_iter().collect(), ..Placement::default() });
+        rig.healthy_for(2 * STEP)
+    };
+    assert_eq!(place(Some(vec![ip(8)])), [placed(&[8], &[])]);
+    assert_eq!(place(Some(vec![ip(8)])), []);
+    assert_eq!(place(Some(Vec::new())), [Update::MacGone(vni(), mac())]);
+    assert_eq!(place(None), [placed(&[9], &[])]);
+}
+
+#[test]
+fn segment_that_stays_unread_is_named() {
+    let mut rig = Rig::up();
+    for reading in 1..=READINGS {
+        rig.adapter
+            .set_placement(Placement { unread: ["00:07".into()].into(), ..Placement::default() });
+        assert_eq!(format!("{:?}", rig.updates()).contains("00:07"), reading == READINGS);
+    }
+    rig.adapter.set_placement(Placement::default());
+    assert!(matches!(rig.updates()[..], [Update::Problem { message: None, .. }]));
 }
 
 #[test]
