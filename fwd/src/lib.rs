@@ -27,6 +27,7 @@ mod live;
 pub mod mac;
 pub mod neighbors;
 mod pause;
+mod pending;
 mod pins;
 mod pipeline;
 mod policer;
@@ -47,7 +48,8 @@ pub use image::{Image, ImageError, ImageParts};
 pub use isa::time_stamp;
 pub use learner::{
     AnnounceResult, Backlog, Change, Changes, FlushedBridgePort, History, LEARN_RING, LearnCause,
-    Learner, LearnerOptions, MAX_MOVES, PinnedMac, PollOutcome, QUIET, Record, Released, Step,
+    Learner, LearnerOptions, LimitScope, MAX_MOVES, PinnedMac, PollOutcome, QUIET, Record,
+    Released, Step,
 };
 pub use live::LiveState;
 pub use pause::Pause;

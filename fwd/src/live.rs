@@ -5,7 +5,7 @@
 //! moved MAC. Lease deadlines are written by the thread that hears from the arbiters, and are read once per burst and
 //! per egress device.
 
-use std::sync::atomic::{AtomicU8, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
 
 use bridge_model::types::{Fid, InterfaceId};
 
@@ -14,6 +14,7 @@ use crate::duplicates::DuplicateFilter;
 use crate::image::BridgePortImage;
 use crate::lag::LagRegistry;
 use crate::neighbors::NeighborTable;
+use crate::pending::PendingMacs;
 use crate::pins::PinTable;
 use crate::policer::PolicerRegistry;
 use crate::takeover_monitor::TakeoverMonitor;
@@ -43,6 +44,23 @@ pub(crate) const fn hash16(word: u64) -> usize {
     (word.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 48) as usize
 }
 
+/// One flag per MAC limit, which any thread sets and the learner collects.
+#[derive(Debug)]
+pub(crate) struct Refusals(Box<[AtomicBool]>);
+
+impl Refusals {
+    fn record(&self, index: usize) {
+        if let Some(flag) = self.0.get(index).filter(|flag| !flag.load(Ordering::Relaxed)) {
+            flag.store(true, Ordering::Relaxed);
+        }
+    }
+
+    pub(crate) fn take(&self, index: usize) -> bool {
+        let flag = self.0.get(index).filter(|flag| flag.load(Ordering::Relaxed));
+        flag.is_some_and(|flag| flag.swap(false, Ordering::Relaxed))
+    }
+}
+
 /// The mutable state that the learner and all workers share for the life of the process.
 #[derive(Debug)]
 pub struct LiveState {
@@ -56,6 +74,11 @@ pub struct LiveState {
     earliest_deadline: AtomicU64,
     /// Flapping MACs, which workers do not move.
     pub(crate) pins: PinTable,
+    pub(crate) pending: PendingMacs,
+    /// The learning domains, by fid, whose limit has refused a MAC.
+    pub(crate) fid_refusals: Refusals,
+    /// The ports, by slot, whose limit has refused a MAC.
+    pub(crate) port_refusals: Refusals,
     /// Number of learner iterations so far.
     iteration: AtomicU32,
     /// Next hops and peers.
@@ -81,6 +104,9 @@ impl LiveState {
                 .collect(),
             earliest_deadline: AtomicU64::new(0),
             pins: PinTable::default(),
+            pending: PendingMacs::new(),
+            fid_refusals: Refusals((0..=u16::MAX).map(|_| false.into()).collect()),
+            port_refusals: Refusals((0..layout.ports).map(|_| false.into()).collect()),
             iteration: AtomicU32::new(0),
             underlay: UnderlayRegistry::default(),
             neighbors: NeighborTable::new(),
@@ -151,6 +177,17 @@ impl LiveState {
     #[inline]
     pub fn port_is_full(&self, slot: PortSlot) -> bool {
         self.port(slot) & FULL != 0
+    }
+
+    /// Records that the limits of this learning domain and port have refused a MAC.
+    #[inline]
+    pub(crate) fn record_refusal(&self, fid: Option<Fid>, port: Option<PortSlot>) {
+        if let Some(fid) = fid {
+            self.fid_refusals.record(fid.index());
+        }
+        if let Some(port) = port {
+            self.port_refusals.record(port.index());
+        }
     }
 
     /// Whether learning is paused on this port because the table is nearly full and the port has the most entries.

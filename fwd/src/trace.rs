@@ -226,7 +226,8 @@ impl<'i> Tracer<'i> {
     fn source(&mut self, parsed: &Parsed) -> Result<(), DropReason> {
         let mac = &self.image.mac;
         let hit = mac.find(Scalar, mac.hash(parsed.class.word.fid(), parsed.src));
-        let learning = match check_source(self.image, self.interface, parsed, hit.as_ref()) {
+        let learning = match check_source::<false>(self.image, self.interface, parsed, hit.as_ref())
+        {
             _ if parsed.is_redirected() => Learning::Redirected,
             Source::Same => Learning::Known,
             Source::New | Source::Moved { .. } => Learning::Learned,

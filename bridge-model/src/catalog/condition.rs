@@ -405,9 +405,17 @@ conditions! {
         effect: "The NIC may drop unicast frames for any MAC but its own, so end hosts behind Sluice cannot be reached. Broadcasts still arrive.",
         remedy: "For a virtual function, run `ip link set PF vf N trust on spoofchk off` on its host and restart sluiced. Otherwise use this NIC only for an underlay link without a LAG.";
     LinkSettingIgnored = "LINK_SETTING_IGNORED", Warning,
-        meaning: "A NIC's link runs at another speed than the node file says, or it is down and the driver ignores `speed` or `autoneg`. Or an i40e's link is no longer taken down, because it needs autonegotiation.",
+        meaning: "A NIC's link runs at another speed than the node file says, or it is down and the driver ignores `speed` or `autoneg`. Or the driver refuses `flow_control` or `fec`. Or an i40e's link is no longer taken down, because it needs autonegotiation.",
         effect: "The NIC runs without the setting. A link that needs it stays down. The i40e keeps its carrier when a worker stalls, so the switch goes on sending to it.",
         remedy: "Run `sluice check --host`, which names the key to change, and set the speed on the switch port. For the i40e, use a link without autonegotiation, or restart sluiced if the switch port was only slow to come up.";
+    PortMtu = "PORT_MTU", Warning,
+        meaning: "In the last 30 s, a frame from an interface with a larger MTU was too long for this port.",
+        effect: "Such frames are dropped as `mtu_exceeded`, while short ones pass.",
+        remedy: "Give the interfaces of a bridge the same `mtu` in the node file, or lower the MTU of the sender, which `sluice drops mtu_exceeded` shows.";
+    MacLimitReached = "MAC_LIMIT_REACHED", Warning,
+        meaning: "A port or bridge is at its `macLimit`, and has refused to learn a MAC in the last minute.",
+        effect: "Frames to that MAC count as unknown unicast. With `macLimitPolicy: drop`, its own frames are dropped.",
+        remedy: "Raise `macLimit`, or find the end host that sends from many MACs (`sluice fdb show`).";
     MacTableFull = "MAC_TABLE_FULL", Warning,
         meaning: "The MAC table is at least 90% full.",
         effect: "The ports with the most MACs stop learning, and frames to unlearned MACs are flooded.",

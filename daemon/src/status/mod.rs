@@ -8,6 +8,7 @@ mod impact;
 mod lags;
 mod nics;
 mod overlay;
+mod port_limits;
 mod site;
 mod storage;
 mod summary;
@@ -103,6 +104,7 @@ fn collect(shared: &Shared, site: &SiteView, now: Duration, scope: Scope) -> Vec
     list.extend(counters_exhausted(&site.slots));
     drops(site, &observed, scope, &mut list);
     bpdus_on_access(site, &observed, now, &mut list);
+    port_limits::mtus(site, &observed, now, &mut list);
     list.extend(observed.blocked.iter().chain(&observed.interface_files).cloned());
     list.extend(observed.trunk_probes.iter().chain(&observed.claims).cloned());
     list.extend(observed.reuse.iter().cloned());
@@ -114,6 +116,7 @@ fn collect(shared: &Shared, site: &SiteView, now: Duration, scope: Scope) -> Vec
         Facts { site, coverage, cluster: &observed.cluster, left_out: &left_out },
     );
     drop(observed);
+    port_limits::macs(shared, site, &mut list);
     if scope == Scope::Host {
         mac_table(shared, &mut list);
     }

@@ -193,7 +193,7 @@ impl Image {
             fids: domains.fids.into(),
             bridge_ports: domains.bridge_ports.into(),
             has_switchover: !tables.switchovers.is_empty(),
-            has_flood_extras: has_rate_limits || flood::has_extras(tables),
+            has_flood_extras: has_rate_limits || flood::has_extras(tables, &domains.policies),
             floods: domains.floods.into(),
             policies: domains.policies.into(),
             policers: domains.policers.into(),

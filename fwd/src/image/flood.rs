@@ -1,6 +1,7 @@
 //! The flood lists of a learning domain.
 
 use bridge_model::compile::{BridgePortRoute, FidTable, Tables};
+use bridge_model::topology::MacPolicy;
 use bridge_model::types::BridgePortId;
 
 use super::error::{ImageError, dangling, index_u32};
@@ -78,7 +79,10 @@ pub(super) fn append(
     Ok([if is_same { all } else { push(&unknown, of_unknown)? }, all])
 }
 
-/// Whether flooding may need copies in addition to the flood list, because of a switchover or a sibling gateway.
-pub(super) fn has_extras(tables: &Tables) -> bool {
-    !tables.switchovers.is_empty() || tables.underlay.peers.iter().any(|peer| peer.is_sibling)
+/// Whether flooding may need copies in addition to the flood list, because of a switchover, a sibling gateway or
+/// [pending MACs](crate::pending).
+pub(super) fn has_extras(tables: &Tables, policies: &[MacPolicy]) -> bool {
+    !tables.switchovers.is_empty()
+        || tables.underlay.peers.iter().any(|peer| peer.is_sibling)
+        || policies.iter().any(|policy| !policy.flood_unknown_unicast)
 }

@@ -94,7 +94,7 @@ pub struct Image {
     /// At least one VLAN is in switchover.
     pub(crate) has_switchover: bool,
     /// Whether flooding needs more than the flood list and storm control, because a VLAN is in switchover, the host has
-    /// a sibling gateway, or a bridge port has a rate limit.
+    /// a sibling gateway, or a bridge port has a rate limit or gets no unknown unicast.
     pub(crate) has_flood_extras: bool,
     /// The frequency of the workers' clock.
     pub(crate) ticks_per_second: u64,

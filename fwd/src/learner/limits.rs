@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bridge_model::types::{Fid, PortId};
 
+use super::Learner;
 use crate::counters::PortSlot;
 use crate::image::Image;
 use crate::live::LiveState;
@@ -13,6 +14,23 @@ use crate::mac::{LearnEvent, MacWriter};
 
 /// The time for which learning pauses on the port with the most entries in a full table.
 const PAUSE: Duration = Duration::from_secs(1);
+
+/// How long a limit that is still reached is reported after it has refused a MAC.
+const REFUSAL_HOLD: Duration = Duration::from_secs(60);
+
+/// What a MAC limit applies to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum LimitScope {
+    Domain(Fid),
+    Port(PortSlot),
+}
+
+impl Learner {
+    /// Returns the limits that are reached and have recently refused a MAC, each with its number of MACs.
+    pub fn exceeded_limits(&self) -> Vec<(LimitScope, u64)> {
+        self.limits.refusals.iter().map(|(scope, (limit, _))| (*scope, *limit)).collect()
+    }
+}
 
 /// Counts a domain's learned MACs on bridge ports in use. Flushed entries that await the sweep do not count.
 pub(super) fn learned_in_fid(writer: &MacWriter, image: &Image, fid: Fid) -> u64 {
@@ -28,6 +46,8 @@ pub(super) struct Limits {
     fids: BTreeMap<Fid, u64>,
     ports: BTreeMap<PortSlot, u64>,
     paused: BTreeMap<PortSlot, Duration>,
+    /// The limits that have refused a MAC, with their value and the last time.
+    refusals: BTreeMap<LimitScope, (u64, Duration)>,
 }
 
 impl Limits {
@@ -59,7 +79,6 @@ impl Limits {
         event: &LearnEvent,
         slot: PortSlot,
     ) -> bool {
-        let known = || writer.get(event.fid, event.mac).is_some();
         let fid_full = self
             .fids
             .get(&event.fid)
@@ -68,8 +87,32 @@ impl Limits {
             .ports
             .get(&slot)
             .is_some_and(|limit| writer.learned_by_port(PortId(slot.0)) >= *limit);
+        if !fid_full && !port_full {
+            return true;
+        }
+        let known = writer.get(event.fid, event.mac).map(|entry| entry.bridge_port);
         // Moving a known MAC does not raise its domain's count, so only the port limit applies to it.
-        !(port_full || fid_full && !known())
+        let fid_full = fid_full && known.is_none();
+        // Several workers may report the MAC that has reached the limit.
+        if known != Some(event.bridge_port) {
+            image.live.record_refusal(fid_full.then_some(event.fid), port_full.then_some(slot));
+        }
+        !(port_full || fid_full)
+    }
+
+    /// Notes the limits that have refused a MAC since the last call, and forgets those that no longer do.
+    pub(super) fn collect_refusals(&mut self, now: Duration, live: &LiveState) {
+        let fids = self.fids.iter().filter(|(fid, _)| live.fid_refusals.take(fid.index()));
+        self.refusals.extend(fids.map(|(fid, limit)| (LimitScope::Domain(*fid), (*limit, now))));
+        let ports = self.ports.iter().filter(|(slot, _)| live.port_refusals.take(slot.index()));
+        self.refusals.extend(ports.map(|(slot, limit)| (LimitScope::Port(*slot), (*limit, now))));
+        self.refusals.retain(|scope, (_, last)| {
+            let is_full = match *scope {
+                LimitScope::Domain(fid) => live.fid_is_full(fid),
+                LimitScope::Port(slot) => live.port_is_full(slot),
+            };
+            is_full && now < *last + REFUSAL_HOLD
+        });
     }
 
     /// Pauses learning on a port, so that workers stop reporting MACs that would be refused.

@@ -43,6 +43,7 @@ use history::Recorder;
 pub use history::{FlushedBridgePort, History, LearnCause, Record, Step};
 use journal::Journal;
 pub use journal::{Change, Changes};
+pub use limits::LimitScope;
 use limits::Limits;
 pub use retired::Released;
 use retired::Retired;
@@ -348,6 +349,7 @@ impl Learner {
         if let Some(image) = &self.image {
             self.limits.update(&self.writer, image, &self.live);
         }
+        self.limits.collect_refusals(now, &self.live);
         self.live.end_iteration();
         outcome
     }

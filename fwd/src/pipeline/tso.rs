@@ -130,7 +130,7 @@ fn known_local_target<'i>(
         .get(bridge_port)
         .filter(|to| to.is_local() && image.lag(to).is_none())?;
     let hit = image.mac.find(Scalar, src_key);
-    match (check_source(image, rx_interface, &parsed, hit.as_ref()), hit) {
+    match (check_source::<true>(image, rx_interface, &parsed, hit.as_ref()), hit) {
         (Source::Same, Some(hit)) => {
             let age = image.ages.epoch(fid, src_key);
             if hit.is_stale(age) {

@@ -67,6 +67,46 @@ const BPDU: u64 = 0x0180_c200_0000;
 const LLDP: u64 = 0x0180_c200_000e;
 
 #[test]
+fn m3_replies_reach_a_port_without_flooding_before_the_learner_has_run() {
+    for object in ["name: a2", "name: web"] {
+        let mut bench =
+            bench_of(&SITE.replace(object, &format!("{object}, floodUnknownUnicast: false")));
+        let guests = || (1..=64).map(|number| ANN + (number << 8));
+        let mut copies_to_a2 = |interface, frames: Vec<Vec<u8>>| {
+            let mut burst = frames.iter().map(|frame| HeapFrame::new(frame)).collect();
+            bench.worker.burst(&mut bench.io, interface, &mut burst, 1);
+            bench.worker.flush(&mut bench.io, 1);
+            bench.observe().sent.iter().filter(|(to, _)| *to == A2).count()
+        };
+        let replies = || guests().map(|guest| frame(guest, BOB, None)).collect();
+        assert_eq!(copies_to_a2(A3, replies()), 0, "{object}");
+        copies_to_a2(A2, guests().map(|guest| frame(BROADCAST, guest, None)).collect());
+        assert_eq!(copies_to_a2(A3, replies()), 64, "{object}");
+        assert_eq!(copies_to_a2(A3, vec![frame(ANN, BOB, None)]), 0, "{object}");
+    }
+}
+
+#[test]
+fn mac_limit_is_reported_for_a_minute_after_it_has_refused_a_mac() {
+    let [first, second] = [ANN, BOB].map(|mac| frame(BROADCAST, mac, None));
+    for object in ["name: a2", "name: web"] {
+        let site = SITE.replace(object, &format!("{object}, macLimit: 1"));
+        let mut bench = bench_of(&site);
+        for (frame, exceeded) in [(&first, 0), (&first, 0), (&second, 1)] {
+            bench.frame(NOW, A2, frame);
+            assert_eq!(bench.learner.exceeded_limits().len(), exceeded, "{object}");
+        }
+        for (seconds, exceeded) in [(59, 1), (60, 0)] {
+            bench.learn(NOW + Duration::from_secs(seconds));
+            assert_eq!(bench.learner.exceeded_limits().len(), exceeded, "{object}");
+        }
+        let mut bench = bench_of(&site);
+        bench.burst(NOW, A2, &[&first, &second]);
+        assert_eq!(bench.learner.exceeded_limits().len(), 1, "refused by the learner: {object}");
+    }
+}
+
+#[test]
 fn full_tx_ring_counts_drops_for_the_egress_port() {
     let mut bench = bench();
     bench.frame(NOW, A3, &frame(BROADCAST, BOB, None));

@@ -17,6 +17,7 @@ use super::capture::Taps;
 use super::control::{ProtocolSender, TokenBucket};
 use super::decap::Reassembly;
 use super::encap::{Flow, PACKETS_PER_SECOND};
+use super::lookup::pending_target;
 use super::parse::{Parsed, RxMeta};
 use super::rewrite::{fits, rewrite};
 use crate::counters::{CounterWriter, PortSlot, TxMeta, WITHOUT_LEASE};
@@ -412,7 +413,7 @@ impl<F: Frame> Egress<F> {
             payload_sum: None,
             delivery: Delivery::Flood,
         };
-        let mut pending = None;
+        let mut pending = if EXTRAS { pending_target(image, parsed, ingress) } else { None };
         for bridge_port in image.flood_targets(*class, parsed.flood_list()) {
             let Some(to) = pending.replace(bridge_port) else { continue };
             if let Some(reason) = refusal(&mut self.counters, to) {

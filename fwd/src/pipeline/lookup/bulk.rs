@@ -103,7 +103,7 @@ fn lookup_one<K: Kernel>(
             hit.is_stale(image.ages.epoch(fid, src_key))
         }
         hit => !matches!(
-            check_source(image, interface, parsed, hit.as_ref()),
+            check_source::<true>(image, interface, parsed, hit.as_ref()),
             Source::Same | Source::Limited | Source::LearningOff
         ),
     };

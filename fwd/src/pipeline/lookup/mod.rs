@@ -7,12 +7,13 @@ mod probe;
 mod slow_path;
 
 use bridge_model::catalog::reason::DropReason;
-use bridge_model::types::{BridgePortId, Fid};
+use bridge_model::types::BridgePortId;
 use rtrb::Producer;
 
+use super::egress::Ingress;
 use super::parse::Parsed;
 use crate::counters::CounterWriter;
-use crate::image::{ClassEntry, Image, InterfaceImage};
+use crate::image::{BridgePortImage, ClassEntry, Image, InterfaceImage};
 use crate::mac::{Hashed, Hit, Kernel, LearnEvent};
 use crate::pins::MoveRequest;
 
@@ -72,7 +73,28 @@ pub(super) fn check_destination(
     Destination::BridgePort(index)
 }
 
-/// The result of checking a source MAC against its entry. The check has no side effects, so traces use it too.
+/// Returns the bridge port that a flooded frame needs beyond its flood list, because its destination is a
+/// [pending MAC](crate::pending) there.
+#[inline(never)]
+pub(super) fn pending_target<'i>(
+    image: &'i Image,
+    parsed: &Parsed,
+    ingress: &Ingress,
+) -> Option<&'i BridgePortImage> {
+    if parsed.is_group() {
+        return None;
+    }
+    let (class, burst) = (&parsed.class, (ingress.interface, ingress.now));
+    let number =
+        image.live.pending.get(class.word.fid(), parsed.dst, burst, image.live.iteration())?;
+    let is_listed = image.policy(class.bridge_ports, number).flood_unknown_unicast;
+    match check_destination(image, class, number) {
+        Destination::BridgePort(index) if !is_listed => image.bridge_ports.get(index),
+        _ => None,
+    }
+}
+
+/// The result of checking a source MAC against its entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Source {
     /// The entry matches the ingress port. Its age may need a refresh.
@@ -91,8 +113,9 @@ pub(crate) enum Source {
     Drop(DropReason),
 }
 
-/// Decides what to do with a source MAC whose entry is missing or may not match.
-pub(crate) fn check_source(
+/// Decides what to do with a source MAC whose entry is missing or may not match. Its only side effect is to record a
+/// refusal by a MAC limit, which a trace turns off with `RECORDS`.
+pub(crate) fn check_source<const RECORDS: bool>(
     image: &Image,
     interface: &InterfaceImage,
     parsed: &Parsed,
@@ -151,10 +174,14 @@ pub(crate) fn check_source(
     // A move within the domain does not increase its MAC count.
     let fid_full = valid.is_none() && image.live.fid_is_full(fid);
     let port_full = image.live.port_is_full(slot);
-    if fid_full && fid_image.drops_over_limit || port_full && port_drops {
-        return Source::Drop(DropReason::MacLimit);
+    if fid_full || port_full {
+        if RECORDS {
+            image.live.record_refusal(fid_full.then_some(fid), port_full.then_some(slot));
+        }
+        let drops = fid_full && fid_image.drops_over_limit || port_full && port_drops;
+        return if drops { Source::Drop(DropReason::MacLimit) } else { Source::Limited };
     }
-    if fid_full || port_full || valid.is_none() && image.live.port_is_paused(slot) {
+    if valid.is_none() && image.live.port_is_paused(slot) {
         return Source::Limited;
     }
     hit.map_or(Source::New, |hit| Source::Moved { from: hit.bridge_port() })
@@ -172,20 +199,28 @@ impl LearnSender {
         Self { ring, recent: LearnFilter::new() }
     }
 
-    /// Reports an unknown MAC, unless the same event is still pending at learner iteration `iteration`.
+    /// Reports an unknown MAC, unless the same event is still pending at the learner.
     #[inline]
     fn report_new(
         &mut self,
-        fid: Fid,
-        bridge_port: BridgePortId,
-        mac: u64,
-        iteration: u32,
+        image: &Image,
+        parsed: &Parsed,
+        ingress: &Ingress,
         counters: &mut CounterWriter,
     ) {
+        let (class, mac, live) = (&parsed.class, parsed.src, &image.live);
+        let (fid, bridge_port, iteration) =
+            (class.word.fid(), class.word.bridge_port(), live.iteration());
         if !self.recent.contains(fid, mac, bridge_port, iteration) {
             match self.ring.push(LearnEvent { mac, fid, bridge_port, moved_from: None }) {
                 Ok(()) => self.recent.insert(fid, mac, bridge_port, iteration),
                 Err(_) => counters.lost().learn_events += 1,
+            }
+            if image.has_flood_extras
+                && !image.policy(class.bridge_ports, bridge_port).flood_unknown_unicast
+            {
+                let burst = (ingress.interface, ingress.now);
+                live.pending.insert(fid, mac, bridge_port, burst, live.iteration());
             }
         }
     }
@@ -200,9 +235,10 @@ impl LearnSender {
         interface: &InterfaceImage,
         parsed: &Parsed,
         hit: Option<Hit<'_>>,
+        ingress: &Ingress,
         counters: &mut CounterWriter,
     ) -> Option<DropReason> {
-        let source = check_source(image, interface, parsed, hit.as_ref());
+        let source = check_source::<true>(image, interface, parsed, hit.as_ref());
         let (fid, bridge_port) = (parsed.class.word.fid(), parsed.class.word.bridge_port());
         let mac = parsed.src;
         match (source, hit) {
@@ -234,7 +270,7 @@ impl LearnSender {
                 None
             }
             (Source::New, _) => {
-                self.report_new(fid, bridge_port, mac, image.live.iteration(), counters);
+                self.report_new(image, parsed, ingress, counters);
                 None
             }
             (

@@ -176,7 +176,14 @@ impl<'s, F: Frame> SlowLookup<'s, F> {
             hit => {
                 self.may_have_moved |= hit.is_some();
                 let counters = &mut self.egress.counters;
-                self.learn.learn_source(self.image, self.interface, parsed, hit, counters)
+                self.learn.learn_source(
+                    self.image,
+                    self.interface,
+                    parsed,
+                    hit,
+                    self.ingress,
+                    counters,
+                )
             }
         }
     }

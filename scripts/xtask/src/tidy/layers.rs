@@ -25,7 +25,17 @@ const DAEMON: Layers =
 const FWD: Layers = &[
     &["checksum", "isa", "mac", "sync"],
     &["capture", "counters", "duplicates", "events", "frame", "heap", "storm"],
-    &["image", "lag", "live", "neighbors", "pins", "policer", "takeover_monitor", "underlay"],
+    &[
+        "image",
+        "lag",
+        "live",
+        "neighbors",
+        "pending",
+        "pins",
+        "policer",
+        "takeover_monitor",
+        "underlay",
+    ],
     &["learner", "pause", "publication"],
     &["pipeline"],
     &["trace"],
