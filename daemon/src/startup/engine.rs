@@ -547,7 +547,7 @@ impl Spawned {
             name: format!("sluice-work-{at}"),
             cpu: u16::try_from(worker.cpu).ok(),
             sharing: match worker.share {
-                Share::Dedicated => Sharing::Dedicated,
+                Share::Dedicated => idle_sleep.map_or(Sharing::Dedicated, Sharing::Resting),
                 Share::Shared => idle_sleep.map_or(Sharing::Shared, Sharing::Sleeping),
             },
             ports: share,

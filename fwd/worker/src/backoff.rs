@@ -11,6 +11,8 @@ use std::time::Duration;
 pub enum Sharing {
     /// The core is dedicated: busy-poll and never sleep.
     Dedicated,
+    /// The core is dedicated: busy-poll through a stream, and sleep this long between polls once it has paused.
+    Resting(Duration),
     /// The core is shared: park between sparse frames if possible, and otherwise sleep briefly.
     Shared,
     /// The core is shared and latency is secondary: between dense frames, sleep this long after every empty iteration.
@@ -62,7 +64,7 @@ pub(crate) enum Rest {
     Park,
 }
 
-/// Follows the iterations of a worker on a shared core, and decides how it rests.
+/// Follows the iterations of a worker that may sleep, and decides how it rests.
 #[derive(Debug)]
 pub(crate) struct Backoff {
     sharing: Sharing,
@@ -137,11 +139,14 @@ impl Backoff {
         match self.sharing {
             Sharing::Sleeping(time) => Some(time),
             Sharing::Shared if self.contended > 0 => Some(CONTENDED_SLEEP),
-            Sharing::Shared | Sharing::Dedicated => None,
+            Sharing::Shared | Sharing::Dedicated | Sharing::Resting(_) => None,
         }
     }
 
     fn next_sleep(&self) -> Option<Duration> {
+        if let Sharing::Resting(time) = self.sharing {
+            return (self.empty >= SPIN_ITERATIONS).then_some(time);
+        }
         self.fixed_sleep().or_else(|| self.empty.checked_sub(SPIN_ITERATIONS).map(sleep_time))
     }
 }
@@ -193,6 +198,16 @@ mod tests {
         );
         backoff.record_sleep(MS, MS + LATE_WAKEUP);
         assert_eq!(backoff.next_sleep(), Some(MS));
+    }
+
+    #[test]
+    fn resting_worker_polls_through_short_gaps_and_sleeps_in_long_ones() {
+        let mut backoff = Backoff::new(Sharing::Resting(MS));
+        for _ in 0..2 {
+            let mut rest = |busy| backoff.end_iteration(busy, || false);
+            assert!((0..SPIN_ITERATIONS).all(|turn| rest(turn == 0) == Rest::Poll));
+            assert_eq!([false; 2].map(rest), [Rest::Sleep(MS); 2]);
+        }
     }
 
     #[test]

@@ -218,7 +218,7 @@ impl Loop {
         self.finish(shared);
     }
 
-    /// Ends an iteration on a shared core, where system calls are allowed. Returns true if the worker slept or parked.
+    /// Ends an iteration of a worker that may make system calls. Returns true if the worker slept or parked.
     #[inline(never)]
     #[expect(clippy::disallowed_methods, reason = "the worker's own clock, off the packet path")]
     fn rest(&mut self, backoff: &mut Backoff, shared: &Shared, busy: bool) -> bool {

@@ -61,7 +61,7 @@ pub struct NodeFile {
     pub cores: Cores,
     /// Number of workers. If `None`, it follows from `cores`.
     pub workers: Option<usize>,
-    /// How long an idle worker sleeps if it shares its CPU. If `None`, the sleep time adapts to the traffic.
+    /// How long an idle worker sleeps. If `None`, only one that shares its CPU does, for a time that adapts to the traffic.
     pub idle_sleep: Option<Duration>,
     /// Memory for packets and queues.
     pub memory: Memory,

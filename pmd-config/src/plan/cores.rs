@@ -32,6 +32,8 @@ pub struct PlannedWorker {
 pub(crate) struct Demand {
     /// Whether any interface is fast enough to justify a dedicated CPU.
     pub(crate) is_fast: bool,
+    /// Whether the node file has an `idle_sleep`, with which even a dedicated CPU rests.
+    pub(crate) rests: bool,
     /// The preferred NUMA node of each worker for `cores = "auto"`; at least one.
     pub(crate) nodes: Vec<Option<u32>>,
     /// Number of leading `nodes` that get any free core. The others get only a core that the host can spare.
@@ -76,7 +78,7 @@ pub(crate) fn choose(
             plan.workers.iter().map(|worker| PlannedWorker { share: Share::Shared, ..*worker });
         plan.workers = shared.cycle().take(count).collect();
     }
-    report(&plan, cpus, findings);
+    report(&plan, cpus, demand, findings);
     Some(plan)
 }
 
@@ -216,11 +218,11 @@ fn split(workers: &[&Cpu], share: Share, cpus: &Cpus) -> CorePlan {
     CorePlan { control, workers }
 }
 
-fn report(plan: &CorePlan, cpus: &Cpus, findings: &mut Findings) {
+fn report(plan: &CorePlan, cpus: &Cpus, demand: &Demand, findings: &mut Findings) {
     let taken: CpuSet = plan.workers.iter().map(|worker| worker.cpu).collect();
     let nodes: BTreeSet<u32> = cpus.online.iter().map(|cpu| cpu.numa).collect();
     let shared = plan.workers.iter().any(|worker| worker.share == Share::Shared);
-    let how = if shared { "sleeping when idle" } else { "polling without a pause" };
+    let how = if shared || demand.rests { "sleeping when idle" } else { "polling without a pause" };
     findings.ok(
         "CPU",
         format!(

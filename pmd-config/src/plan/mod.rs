@@ -284,6 +284,7 @@ pub(crate) fn plan(
     let plan_with = |count: usize, findings: &mut Findings| {
         let demand = cores::Demand {
             is_fast: node.interfaces.iter().any(|interface| interface.kind.is_fast()),
+            rests: node.idle_sleep.is_some(),
             nodes: preferences.iter().copied().cycle().take(count).collect(),
             required: node.workers.unwrap_or(nics.len().max(1)),
             workers: node.workers,
