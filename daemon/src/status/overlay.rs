@@ -7,7 +7,7 @@ use std::time::Duration;
 use bridge_model::compile::{BridgePortRoute, PathTable, PeerTable};
 use bridge_model::text::abridge;
 use bridge_model::types::Name;
-use protocols::underlay::{NeighborState, NeighborView, PathView};
+use protocols::underlay::{Hops, NeighborState, NeighborView, PathView};
 
 use super::{HOST, lags};
 use crate::state::conditions::{Condition, Reason};
@@ -20,6 +20,9 @@ use crate::state::{Shared, SiteView};
 const FIRST_ANSWER: Duration = Duration::from_secs(3);
 /// The MTU assumed for the end hosts of a port that shares its interface with the underlay.
 const STANDARD_MTU: u16 = 1500;
+/// FRR drops multihop BFD packets with a TTL below 254 by default, and no sender can start above 255.
+const TTL_HINT: &str =
+    "; if it runs FRR behind more than one router, lower `minimum-ttl` of its BFD peer";
 
 /// Adds the conditions of peers and their paths. Omits the lack of response from `dead` hosts, which is reported
 /// elsewhere.
@@ -77,7 +80,10 @@ fn down(site: &SiteView, dead: &BTreeSet<&Name>, seen: &ProtocolView, list: &mut
         let session = seen.peer(&peer.name).and_then(|seen| seen.bfd.as_ref());
         let why = session.map_or("", |session| diagnostic_text(session.diagnostic));
         let why = if why.is_empty() { "the peer has never answered" } else { why };
-        let message = format!("BFD with {}: {why}", peer.remote);
+        let is_routed = session.is_some_and(|session| session.hops == Hops::Multi);
+        let is_external = !site.topology.hosts.contains_key(&peer.name);
+        let hint = if is_routed && is_external { TTL_HINT } else { "" };
+        let message = format!("BFD with {}: {why}{hint}", peer.remote);
         let object = peers::object(&site.topology, &peer.name).to_string();
         list.push(Condition::new(Reason::TunnelDown, object, message));
     }

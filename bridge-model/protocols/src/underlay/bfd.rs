@@ -297,11 +297,16 @@ impl Session {
             self.heard = None;
             // Section 6.8.1: after the detection time, the peer may return with another discriminator.
             self.remote_discriminator = 0;
+            // Section 6.8.18: a passive peer that wanted no packets would never be addressed again.
+            if self.remote_min_rx.is_zero() {
+                self.remote_min_rx = Duration::from_micros(1);
+                is_due = true;
+            }
             if matches!(left, State::Init | State::Up) {
                 self.diagnostic = Diagnostic::TIME_EXPIRED;
                 self.state = State::Down;
                 self.update_advertised();
-                is_due |= !self.remote_min_rx.is_zero();
+                is_due = true;
             }
         }
         let send = is_due.then(|| self.next_packet(now));

@@ -99,18 +99,18 @@ fn unresolved_next_hop_is_reported_after_a_grace_period() {
     assert!(message.contains("use it: 1, without another path: 1"), "{message}");
 }
 
-#[test]
-fn tunnel_down_condition_includes_the_bfd_diagnostic() {
-    let shared = shared();
+/// Returns the first condition while the BFD session with `peer` has expired.
+fn expired(peer: &str, hops: Hops) -> Condition {
+    let shared = host(&SITE.replace("198.51.100.9", "192.0.2.9"), &["up0", "vm1", "vm2"]);
     let mut site = SiteView::clone(&shared.site());
-    site.view.peers_down.insert("gw-b".parse().unwrap());
+    site.view.peers_down.insert(peer.parse().unwrap());
     shared.set_site(Arc::new(site));
     let session = BfdView {
         state: State::Down,
         diagnostic: Diagnostic::TIME_EXPIRED,
         remote_state: State::Up,
         remote_diagnostic: Diagnostic::NONE,
-        hops: Hops::Single,
+        hops,
         local_discriminator: 1,
         remote_discriminator: 2,
         transmit_interval: Duration::from_secs(1),
@@ -121,13 +121,23 @@ fn tunnel_down_condition_includes_the_bfd_diagnostic() {
     };
     let path_mtu = PathMtuView { mtu: 1500, link_mtu: 1500, state: PathMtuState::Unknown };
     let peer =
-        PeerView { name: "gw-b".parse().unwrap(), bfd: Some(session), path_mtu, paths: Vec::new() };
+        PeerView { name: peer.parse().unwrap(), bfd: Some(session), path_mtu, paths: Vec::new() };
     shared.protocols.publish(ProtocolView { peers: vec![peer], ..ProtocolView::default() });
+    found(&shared).remove(0)
+}
 
-    let conditions = found(&shared);
+#[test]
+fn tunnel_down_names_the_ttl_setting_only_for_a_routed_external_vtep() {
+    let named = [("far", Hops::Multi), ("far", Hops::Single), ("gw-b", Hops::Multi)]
+        .map(|(peer, hops)| expired(peer, hops).message.contains("`minimum-ttl`"));
+    assert_eq!(named, [true, false, false]);
+}
 
-    assert_eq!(words(&shared)[0], "TUNNEL_DOWN hosts/gw-b");
-    let message = &conditions[0].message;
+#[test]
+fn tunnel_down_condition_includes_the_bfd_diagnostic() {
+    let Condition { reason, object, message, .. } = expired("gw-b", Hops::Single);
+
+    assert_eq!((reason, object.as_str()), (Reason::TunnelDown, "hosts/gw-b"));
     assert_eq!(message, "BFD with 192.0.2.2: the detection time expired");
 }
 

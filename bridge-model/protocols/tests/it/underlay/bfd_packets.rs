@@ -379,6 +379,17 @@ fn section_6_8_7_peers_required_min_rx_limits_the_tx_rate() {
 }
 
 #[test]
+fn section_6_8_18_silent_peer_that_wanted_no_packets_is_addressed_again() {
+    let mut scene = scene();
+    scene.enter(State::Up);
+    scene.peer_packet.required_min_rx_us = 0;
+    scene.receive();
+    scene.world.clear();
+    scene.world.run(2 * S);
+    assert!(controls(&scene.world, 0).len() >= 2);
+}
+
+#[test]
 fn section_6_8_7_peer_in_demand_mode_gets_polls_but_no_periodic_packets() {
     let mut scene = scene();
     scene.enter(State::Up);
