@@ -23,6 +23,7 @@ const FUNCTIONS: &[&str] = &[
     "rte_eth_dev_close",
     "rte_eth_dev_configure",
     "rte_eth_dev_flow_ctrl_(get|set)",
+    "rte_eth_dev_fw_version_get",
     "rte_eth_dev_get_port_by_name",
     "rte_eth_dev_info_get",
     "rte_eth_dev_rss_reta_update",

@@ -46,6 +46,11 @@ pub enum BringUpError {
     /// Another gateway has claimed the kernel interface.
     #[error("interface {interface}: {source}")]
     Claim { interface: ObjectName, source: ClaimError },
+    /// The open devices would free this NIC's buffers wrongly.
+    #[error(
+        "interface {interface}: `mprq_en` in `driver_args` changes how all NICs free buffers; restart sluiced"
+    )]
+    ExternalBuffers { interface: ObjectName },
     /// The plan has no pool.
     #[error("the plan has no packet buffers; make a new plan")]
     NoPool,
@@ -341,6 +346,7 @@ fn start_device(
     pool: &Mempool,
 ) -> Result<(RunningDevice, Queues), BringUpError> {
     let named = |source| BringUpError::Device { interface: interface.name.clone(), source };
+    let transmit_free = transmit_free(plan, interface)?;
     let claim = match &interface.device {
         PlannedDevice::AfPacket { interface: kernel }
         | PlannedDevice::AfXdp { interface: kernel, .. } => {
@@ -361,14 +367,25 @@ fn start_device(
         transmit_descriptors: interface.tx_descriptors,
         mtu: interface.mtu,
         promiscuous: true,
-        transmit_free: match plan.pools.len() {
-            1 => TransmitFree::OnePool,
-            _ => TransmitFree::AnyPool,
-        },
+        transmit_free,
         super_frames: plan.memory.super_frames,
     };
     let queues = device.start(&config, pool).map_err(named)?;
     Ok((RunningDevice::new(device, &interface.device, saved_settings, claim), queues))
+}
+
+/// Decides what a driver may assume of the buffers that it sends, which come from any interface.
+pub(crate) fn transmit_free(
+    plan: &Plan,
+    interface: &PlannedInterface,
+) -> Result<TransmitFree, BringUpError> {
+    if plan.pools.len() > 1 || plan.interfaces.iter().any(|one| one.nic.has_external_buffers()) {
+        Ok(TransmitFree::AnyPool)
+    } else if interface.nic.has_external_buffers() {
+        Err(BringUpError::ExternalBuffers { interface: interface.name.clone() })
+    } else {
+        Ok(TransmitFree::OnePool)
+    }
 }
 
 /// Saves the settings of the kernel interface that the device will use, if it exists.

@@ -50,6 +50,13 @@ fn nic_conditions(
         let message = format!("{damaged_rate:.1} frames/s arrive damaged or too long");
         list.push(condition(Reason::ReceiveErrors, message));
     }
+    if !nic.refused.is_empty() {
+        let keys = nic.refused.join("` and `");
+        let message = format!("the NIC runs without `{keys}`, which its driver refuses");
+        let remedy =
+            Some(format!("Remove `{keys}` from the interface, and set the switch port instead."));
+        list.push(Condition { remedy, ..condition(Reason::LinkSettingIgnored, message) });
+    }
     if nic.needs_autoneg {
         let message = "the driver cannot restore autonegotiation, so the link stays up when a worker stalls or \
                        transit starts; use a link that needs none, or restart sluiced if the switch port was just slow";
@@ -85,6 +92,7 @@ mod tests {
     const GOOD: NicReport = NicReport {
         speed_mbps: None,
         ignored: None,
+        refused: Vec::new(),
         needs_autoneg: false,
         queue_pairs: 1,
         is_promiscuous: true,
@@ -132,6 +140,12 @@ mod tests {
     fn link_that_no_longer_follows_the_watchdog_is_reported() {
         let kept_up = NicReport { needs_autoneg: true, ..GOOD };
         assert_eq!(reasons("eth2", &kept_up, 0.0), [Reason::LinkSettingIgnored]);
+    }
+
+    #[test]
+    fn refused_link_setting_is_reported() {
+        let nic = NicReport { refused: vec!["flow_control"], ..GOOD };
+        assert_eq!(reasons("eth1", &nic, 0.0), [Reason::LinkSettingIgnored]);
     }
 
     #[test]

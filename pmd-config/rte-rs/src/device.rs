@@ -276,6 +276,10 @@ impl RunningDevice {
         self.core.nic().is_some_and(|nic| nic.driver.chains_frames())
     }
 
+    pub(crate) fn needs_padding(&self) -> bool {
+        self.core.nic().is_some_and(|nic| nic.driver.needs_padding())
+    }
+
     pub(crate) const fn max_frame_len(&self) -> u32 {
         self.max_frame_len
     }
@@ -367,6 +371,9 @@ impl Ethdev {
 
     /// The driver's basic counters.
     fn statistics(&self) -> Result<Statistics, DeviceError> {
+        let extended = || self.extended_statistics().unwrap_or_default();
+        let other_errors =
+            self.core.nic().map_or(0, |nic| nic.driver.other_receive_errors(extended));
         let raw = MaybeUninit::<rte_eth_stats>::zeroed();
         // SAFETY: zeroes are valid counters.
         let mut raw = unsafe { raw.assume_init() };
@@ -376,6 +383,7 @@ impl Ethdev {
         self.core.check("read the counters of", code)?;
         let mut counted = Statistics::from(&raw);
         counted.missed_frames += self.core.tap_drops();
+        counted.receive_errors += other_errors;
         Ok(counted)
     }
 

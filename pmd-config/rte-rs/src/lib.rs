@@ -46,6 +46,8 @@ mod resident;
 mod ring_index;
 mod shared;
 mod stats;
+#[cfg(test)]
+mod testing;
 mod vhost;
 
 pub use clock::{ticks, ticks_per_second};

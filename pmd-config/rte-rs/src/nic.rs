@@ -6,6 +6,7 @@ mod driver;
 mod layout;
 mod link;
 mod recovery;
+mod refused;
 mod settings;
 mod speed;
 mod steering;
@@ -29,6 +30,8 @@ pub struct NicReport {
     pub speed_mbps: Option<u32>,
     /// The setting that the driver does not apply, if any. The NIC runs without it.
     pub ignored: Option<IgnoredSetting>,
+    /// The keys that the driver has refused. The NIC runs without them.
+    pub refused: Vec<&'static str>,
     /// Whether the link is never taken down, because the driver would bring it back without autonegotiation.
     pub needs_autoneg: bool,
     /// Number of data queue pairs.

@@ -7,11 +7,19 @@ use crate::{packet, vhost};
 use arrayvec::ArrayVec;
 use dpdk_sys::{rte_eth_fp_ops as FastPath, rte_mbuf};
 use std::ffi::c_void;
-use std::mem::MaybeUninit;
+use std::mem::{ManuallyDrop, MaybeUninit};
+use std::ptr::NonNull;
 use std::sync::Arc;
 
-/// Maximum number of frames in a burst. Some drivers return at most 32 per call.
+/// Maximum number of frames in a burst.
 pub const BURST: usize = 64;
+
+/// Maximum number of frames asked of an ethdev in one call. The AVX2 code of i40e and iavf returns as many as it is
+/// asked for but refills only 32 descriptors per call, so larger calls would use up the ring under a backlog.
+const RECEIVE_CALL: u16 = 32;
+
+/// Length in bytes of the shortest Ethernet frame, without FCS.
+const MIN_FRAME_LEN: u16 = 60;
 
 /// A receive queue of a started device: movable to another thread, never shared between two.
 #[derive(Debug)]
@@ -41,12 +49,15 @@ enum Transmit {
 
 /// Exclusive handle to one queue of an ethdev.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent properties of the driver")]
 struct RawQueue {
     fast_path: *const FastPath,
     index: u16,
     running: Arc<RunningDevice>,
     /// Whether to linearize received frames, because the driver chains frames that fit into one buffer.
     joins_frames: bool,
+    /// Whether to pad short frames before they are sent, because the driver may not.
+    pads_frames: bool,
     verifies_checksums: bool,
     computes_checksums: bool,
     /// A second transmit queue, for control frames.
@@ -68,6 +79,7 @@ impl RawQueue {
             index,
             running: Arc::clone(running),
             joins_frames: running.chains_frames(),
+            pads_frames: running.needs_padding(),
             verifies_checksums: running.verifies_checksums(),
             computes_checksums: running.computes_checksums(),
             express: None,
@@ -89,10 +101,18 @@ impl RawQueue {
         let queue: *mut c_void = unsafe { *queue };
         #[expect(clippy::cast_possible_truncation, reason = "at most BURST")]
         let room = slots.len().min(BURST) as u16;
-        let slots = slots.as_mut_ptr().cast();
-        // SAFETY: the queue is set up and started, no other thread polls it (`&mut self`), and `slots` has `room`
-        // elements. Receive callbacks are skipped, because none is installed.
-        let count = unsafe { function(queue, slots, room) }.min(room);
+        let slots = slots.as_mut_ptr().cast::<*mut rte_mbuf>();
+        let mut count = 0;
+        while count < room {
+            let (free, asked) = (slots.wrapping_add(count.into()), RECEIVE_CALL.min(room - count));
+            // SAFETY: the queue is set up and started, no other thread polls it (`&mut self`), and `free` has `asked`
+            // elements. Receive callbacks are skipped, because none is installed.
+            let received = unsafe { function(queue, free, asked) }.min(asked);
+            count += received;
+            if received < asked {
+                break;
+            }
+        }
         if count > 0 && self.joins_frames {
             // SAFETY: the driver has filled `count` slots with buffers that we own exclusively.
             unsafe { dpdk_sys::sluice_mbuf_join_bulk(slots, count.into()) };
@@ -123,6 +143,15 @@ impl RawQueue {
         let queue: *mut c_void = unsafe { *queue };
         #[expect(clippy::cast_possible_truncation, reason = "at most BURST")]
         let count = frames.len().min(BURST) as u16;
+        if self.pads_frames {
+            for raw in frames.iter().copied().filter_map(NonNull::new) {
+                // SAFETY: the caller owns the buffer and does not use it meanwhile, and it is not freed here.
+                let mut frame = ManuallyDrop::new(unsafe { Mbuf::from_raw(raw) });
+                let missing = MIN_FRAME_LEN.saturating_sub(frame.head().data_len);
+                // A short frame leaves nearly all of its buffer free.
+                let _ = missing > 0 && frame.append_zeros(missing);
+            }
+        }
         let frames = frames.as_mut_ptr();
         // SAFETY: the queue is set up and started, no other thread uses it (`&mut self`), and the caller gives up the
         // `count` buffers.
@@ -336,3 +365,6 @@ impl TxQueue {
         sent
     }
 }
+
+#[cfg(test)]
+mod tests;

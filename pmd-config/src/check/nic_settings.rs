@@ -12,12 +12,17 @@ use crate::probe::{Host, PciDevice};
 pub(crate) const MULTI_DRIVER: &str = "support-multi-driver=1";
 
 /// Kernel drivers, and DPDK's driver for the same NICs.
-const DPDK_DRIVERS: [(&str, &str); 10] = [
+const DPDK_DRIVERS: [(&str, &str); 15] = [
+    ("bnxt_en", "net_bnxt"),
+    ("e1000", "net_e1000_em"),
+    ("e1000e", "net_e1000_em"),
     ("ena", "net_ena"),
     ("i40e", "net_i40e"),
     ("iavf", "net_iavf"),
     ("ice", "net_ice"),
+    ("igb", "net_e1000_igb"),
     ("igbvf", "net_e1000_igb_vf"),
+    ("igc", "net_igc"),
     ("ixgbe", "net_ixgbe"),
     ("ixgbevf", "net_ixgbe_vf"),
     ("mlx5_core", "mlx5_pci"),
@@ -28,6 +33,10 @@ const DPDK_DRIVERS: [(&str, &str); 10] = [
 pub(super) fn refuse_ignored(context: &Context<'_>, findings: &mut Findings) {
     for (interface, address) in nics::named(context) {
         let Some(driver) = dpdk_driver(context.host, address) else { continue };
+        for key in interface.nic.refused_by(driver) {
+            let text = format!("the driver of {address} ({driver}) refuses this `{key}`");
+            findings.fail(subject(interface), text, format!("remove `{key}`"));
+        }
         if let Some(ignored) = IgnoredSetting::of(driver, &interface.nic)
             && let Some(speed) = interface.nic.speed
         {

@@ -84,6 +84,11 @@ impl Device {
         if let Kind::Ethdev(device) = &self.0 { device.nic() } else { None }
     }
 
+    /// The version of the firmware, if the device's DPDK driver reports one.
+    pub fn firmware(&self) -> Option<String> {
+        if let Kind::Ethdev(device) = &self.0 { device.core.firmware() } else { None }
+    }
+
     /// Returns the link state. May query the driver or the kernel, so call it from a control thread.
     pub fn link(&self) -> LinkState {
         match &self.0 {

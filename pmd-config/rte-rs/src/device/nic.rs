@@ -37,13 +37,14 @@ struct State {
     is_promiscuous: bool,
     unprotected: Vec<ControlTraffic>,
     has_rules: bool,
+    refused: Vec<&'static str>,
 }
 
 impl Nic {
     pub(crate) fn new(core: &Core, settings: &NicSettings) -> Self {
         let driver = core.info().driver;
         Self {
-            driver: Driver::named(&driver),
+            driver: Driver::for_model(&driver, pci_device_id(core.name())),
             ignored: IgnoredSetting::of(&driver, settings),
             settings: settings.clone(),
             kernel_index: Some(core.raw_info().if_index).filter(|index| *index != 0),
@@ -64,6 +65,7 @@ impl Nic {
                 Carrier::Down => None,
             },
             ignored: self.ignored,
+            refused: state.refused.clone(),
             needs_autoneg,
             queue_pairs: state.queue_pairs,
             is_promiscuous: state.is_promiscuous,
@@ -146,13 +148,8 @@ impl Nic {
 
     /// Applies the settings that a device start resets. `info` must be read before configuring, which may shrink the
     /// RSS table size that the driver reports.
-    pub(crate) fn after_start(
-        &self,
-        core: &Core,
-        layout: &Layout,
-        info: &rte_eth_dev_info,
-    ) -> Result<(), DeviceError> {
-        self.start_link(core)?;
+    pub(crate) fn after_start(&self, core: &Core, layout: &Layout, info: &rte_eth_dev_info) {
+        self.start_link(core);
         let control = layout.control().filter(|_| set_rss_table(core, layout, info.reta_size));
         let unprotected = match control {
             Some(queue) => steer(self.driver, layout, |rule| add_rule(core, rule, queue)),
@@ -163,7 +160,6 @@ impl Nic {
         state.has_rules = control.is_some();
         state.queue_pairs = layout.pairs();
         state.unprotected = unprotected;
-        Ok(())
     }
 
     /// Records whether promiscuous mode is on. A NIC without it can still serve an underlay link, so a refusal is
@@ -187,6 +183,11 @@ impl Nic {
             unsafe { dpdk_sys::rte_eth_dev_set_link_down(core.id().0) };
         }
     }
+}
+
+fn pci_device_id(address: &str) -> Option<u16> {
+    let text = std::fs::read_to_string(format!("/sys/bus/pci/devices/{address}/device")).ok()?;
+    u16::from_str_radix(text.trim().strip_prefix("0x")?, 16).ok()
 }
 
 /// Converts a negative `code` from applying the setting `key` into an error.

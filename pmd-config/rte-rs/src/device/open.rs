@@ -209,6 +209,16 @@ impl Core {
         }
     }
 
+    pub(crate) fn firmware(&self) -> Option<String> {
+        let mut text = [0_u8; 256];
+        let (buffer, len) = (text.as_mut_ptr().cast(), text.len());
+        let _control = self.control();
+        // SAFETY: the device is plugged while `self` exists, and `buffer` has `len` bytes.
+        let code = unsafe { dpdk_sys::rte_eth_dev_fw_version_get(self.id.0, buffer, len) };
+        let text = CStr::from_bytes_until_nul(&text).ok().filter(|_| code == 0)?;
+        Some(text.to_string_lossy().into_owned())
+    }
+
     pub(crate) fn set_promiscuous(&self, promiscuous: bool) -> Result<(), DeviceError> {
         let _control = self.control();
         let mark = log::mark();

@@ -85,12 +85,12 @@ impl Core {
             self.check_since("start", code, mark)?;
             control.started = true;
         }
-        let finished = self
-            .after_start(config)
-            .and_then(|()| self.nic().map_or(Ok(()), |nic| nic.after_start(self, &layout, info)));
+        let finished = self.after_start(config);
         if finished.is_err() {
             // Stopping is safe: no queue object exists yet.
             drop(self.stop());
+        } else if let Some(nic) = self.nic() {
+            nic.after_start(self, &layout, info);
         }
         finished.map(|()| Started { layout, max_frame_len })
     }
@@ -215,6 +215,7 @@ impl Core {
         let _control = self.control();
         let mark = log::mark();
         let (receive, transmit) = (config.receive_descriptors, config.transmit_descriptors);
+        let receive = receive.max(self.nic().map_or(0, |nic| nic.driver.min_receive_descriptors));
         let data = self.adjust_descriptors(Descriptors { receive, transmit })?;
         let control = self.adjust_descriptors(Descriptors {
             receive: CONTROL_DESCRIPTORS,

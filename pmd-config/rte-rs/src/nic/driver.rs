@@ -1,6 +1,7 @@
 //! Capabilities and quirks of DPDK's NIC drivers. `docs/reference/nic-drivers.md` has the same table for operators.
 
 use super::LinkDetection;
+use crate::stats::ExtendedStatistic;
 use std::time::Duration;
 
 /// Bytes that two VLAN tags add to a frame.
@@ -63,6 +64,10 @@ enum Quirk {
     LosesAutoneg,
     /// With checksum offload, the hypervisor may deliver frames whose checksums were never computed.
     PartialChecksums,
+    /// The driver pads short frames in its scalar code, but not in its vector code.
+    NeedsPadding,
+    /// A link that returns still has its flow control, and setting that again would reset the PHY.
+    KeepsLinkSettings,
 }
 
 /// Capabilities and quirks of one driver.
@@ -78,6 +83,10 @@ pub(crate) struct Driver {
     /// pseudo-header sum. DPDK's capability flag does not guarantee this: bnxt may write the inner checksum, and ena
     /// may lack IPv6.
     pub(crate) sums_outer_udp: bool,
+    /// The smallest receive ring that the driver keeps filled.
+    pub(crate) min_receive_descriptors: u16,
+    /// The extended counters of damaged frames that the driver leaves out of `ierrors`.
+    error_counters: &'static [&'static str],
     quirks: &'static [Quirk],
 }
 
@@ -86,14 +95,17 @@ impl Driver {
     pub(crate) fn named(name: &str) -> Self {
         use Matching::{Anything, TypeAndUdp, TypeAndUdp4};
         use Quirk::{
-            ChainsFrames, KeepsLinkUp, LosesAutoneg, MayLeaveLinkUp, NeedsSetMtu, NeverPromiscuous,
-            NoRoomForTags, PartialChecksums, RestartsLinkOnPoll,
+            ChainsFrames, KeepsLinkSettings, KeepsLinkUp, LosesAutoneg, MayLeaveLinkUp,
+            NeedsPadding, NeedsSetMtu, NeverPromiscuous, NoRoomForTags, PartialChecksums,
+            RestartsLinkOnPoll,
         };
         let plain = Self {
             link_detection: LinkDetection::Interrupt,
             queue_counts: QueueCounts::Any,
             matching: Matching::Nothing,
             sums_outer_udp: SUM_OUTER_UDP.contains(&name),
+            min_receive_descriptors: 0,
+            error_counters: &[],
             quirks: &[],
         };
         let polled = Self { link_detection: LinkDetection::Poll, ..plain };
@@ -116,11 +128,48 @@ impl Driver {
             },
             "net_ixgbe_vf" => Self { quirks: &[NoRoomForTags], ..polled },
             "net_i40e" => Self { matching: TypeAndUdp, quirks: &[LosesAutoneg], ..polled },
-            "net_ice" => Self { matching: Anything, quirks: &[KeepsLinkUp], ..plain },
-            "mlx5_pci" => Self { matching: Anything, quirks: &[NeedsSetMtu], ..plain },
+            // The vector code of ice refills only once more than 64 descriptors are used.
+            "net_ice" => Self {
+                matching: Anything,
+                min_receive_descriptors: 128,
+                quirks: &[KeepsLinkUp],
+                ..plain
+            },
+            "mlx5_pci" => Self {
+                matching: Anything,
+                error_counters: &["rx_phy_crc_errors", "rx_phy_in_range_len_errors"],
+                quirks: &[NeedsSetMtu],
+                ..plain
+            },
+            "net_bnxt" => Self {
+                error_counters: &["rx_fcs_err_frames", "rx_align_err_frames"],
+                quirks: &[NeedsPadding, KeepsLinkSettings],
+                ..plain
+            },
             "net_ena" => Self { quirks: &[NeedsSetMtu], ..plain },
             _ => plain,
         }
+    }
+
+    /// Like [`named`](Self::named), for the NIC with this PCI device ID.
+    pub(crate) fn for_model(name: &str, device_id: Option<u16>) -> Self {
+        let driver = Self::named(name);
+        match (name, device_id) {
+            // An X722 whose link comes up late needs its frame size set again, which i40e does on a link event.
+            ("net_i40e", Some(0x0dda | 0x37ce..=0x37d3)) => {
+                Self { link_detection: LinkDetection::Interrupt, ..driver }
+            }
+            _ => driver,
+        }
+    }
+
+    /// Counts the damaged frames that `ierrors` lacks. Calls `read`, which is slow, only if there can be any.
+    pub(crate) fn other_receive_errors(self, read: impl FnOnce() -> Vec<ExtendedStatistic>) -> u64 {
+        if self.error_counters.is_empty() {
+            return 0;
+        }
+        let errors = read().into_iter().filter(|one| self.error_counters.contains(&&*one.name));
+        errors.map(|one| one.value).sum()
     }
 
     fn has(self, quirk: Quirk) -> bool {
@@ -129,6 +178,14 @@ impl Driver {
 
     pub(crate) fn chains_frames(self) -> bool {
         self.has(Quirk::ChainsFrames)
+    }
+
+    pub(crate) fn needs_padding(self) -> bool {
+        self.has(Quirk::NeedsPadding)
+    }
+
+    pub(crate) fn keeps_link_settings(self) -> bool {
+        self.has(Quirk::KeepsLinkSettings)
     }
 
     pub(crate) fn needs_set_mtu(self) -> bool {
@@ -191,6 +248,23 @@ mod tests {
             let found = (driver.link_detection, driver.may_leave_link_up(), driver.loses_autoneg());
             assert_eq!(found, expected, "{name}");
         }
+    }
+
+    #[test]
+    fn x722_uses_link_events_and_x710_is_polled() {
+        let found =
+            [0x37d2, 0x1572].map(|id| Driver::for_model("net_i40e", Some(id)).link_detection);
+        assert_eq!(found, [LinkDetection::Interrupt, LinkDetection::Poll]);
+    }
+
+    /// The names are those in `mlx5/linux/mlx5_ethdev_os.c` and `bnxt/bnxt_stats.c`.
+    #[test]
+    fn crc_errors_are_added_only_for_drivers_that_count_them_apart() {
+        let counters = [("rx_phy_crc_errors", 1), ("rx_fcs_err_frames", 2), ("rx_crc_errors", 4)];
+        let read =
+            || counters.map(|(name, value)| ExtendedStatistic { name: name.into(), value }).into();
+        let count = |name| Driver::named(name).other_receive_errors(read);
+        assert_eq!(["mlx5_pci", "net_bnxt", "net_ice"].map(count), [1, 2, 0]);
     }
 
     #[test]

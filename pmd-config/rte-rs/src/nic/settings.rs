@@ -83,6 +83,13 @@ pub enum LinkDetection {
 }
 
 impl NicSettings {
+    /// Whether received frames may lie in buffers of the driver's own, as with mlx5's multi-packet queues. No device
+    /// that sends such frames may use [`TransmitFree::OnePool`](crate::TransmitFree::OnePool).
+    pub fn has_external_buffers(&self) -> bool {
+        let mut arguments = self.driver_args.split(',');
+        arguments.any(|one| one.strip_prefix("mprq_en=").is_some_and(|value| value != "0"))
+    }
+
     /// Whether a full receive queue pauses the link instead of dropping frames.
     pub(crate) const fn sends_pause(&self) -> bool {
         matches!(self.flow_control, Some(FlowControl::Transmit | FlowControl::Both))

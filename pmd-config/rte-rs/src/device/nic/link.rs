@@ -61,8 +61,11 @@ impl Nic {
         if !self.state().link.is_held_down() {
             return Ok(());
         }
-        // ice returns to its default FEC and flow control (`ice_phy_conf_link`).
-        let done = core.set_link_up().and_then(|()| self.apply_link_settings(core));
+        let done = core.set_link_up();
+        // ice returns to its default FEC (`ice_phy_conf_link`).
+        if done.is_ok() && !self.driver.keeps_link_settings() {
+            self.apply_link_settings(core);
+        }
         self.recovery(core, |recovery| recovery.record_restore(link_deadline()));
         self.state().link.release();
         done
@@ -72,16 +75,24 @@ impl Nic {
         self.recovery(core, |recovery| recovery.needs_autoneg()) == Some(true)
     }
 
-    pub(super) fn start_link(&self, core: &Core) -> Result<(), DeviceError> {
+    pub(super) fn start_link(&self, core: &Core) {
         self.recovery(core, |recovery| recovery.record_start(link_deadline()));
-        self.apply_link_settings(core)
+        self.apply_link_settings(core);
     }
 
-    fn apply_link_settings(&self, core: &Core) -> Result<(), DeviceError> {
-        if let Some(flow_control) = self.settings.flow_control {
-            set_flow_control(core, flow_control)?;
+    /// Applies `flow_control` and `fec`. The link usually works without them, so a refusal is only reported.
+    fn apply_link_settings(&self, core: &Core) {
+        let mut refused = Vec::new();
+        for (key, result) in [
+            ("flow_control", self.settings.flow_control.map(|mode| set_flow_control(core, mode))),
+            ("fec", self.settings.fec.map(|mode| set_fec(core, mode))),
+        ] {
+            if let Some(Err(error)) = result {
+                log::note(LogLevel::Warning, &error.to_string());
+                refused.push(key);
+            }
         }
-        self.settings.fec.map_or(Ok(()), |fec| set_fec(core, fec))
+        self.state().refused = refused;
     }
 
     /// Calls `visit` if the NIC loses autonegotiation when its link is brought back up.
@@ -106,8 +117,8 @@ fn stays_up(core: &Core) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::device::nic::tests::start_eal;
     use crate::nic::Driver;
+    use crate::testing::start_eal;
     use crate::{DeviceConfig, DeviceSpec, LinkState, NicSettings};
 
     /// Starts a virtual device in place of a NIC. `net_ring` has a link that can be set; that of `net_null` is up.

@@ -2,27 +2,14 @@
 
 use crate::device::open::Core;
 use crate::nic::{ControlTraffic, Driver, Fec, FlowControl, NicSettings};
+use crate::testing::start_eal;
 use crate::{
-    Device, DeviceConfig, DeviceError, DeviceSpec, Eal, EalOptions, LinkState, MacSource, Mbuf,
-    Mempool, PoolOptions, event,
+    Device, DeviceConfig, DeviceError, DeviceSpec, Eal, LinkState, MacSource, Mbuf, event,
 };
 use arrayvec::ArrayVec;
 use dpdk_sys::{SLUICE_RSS_FLOWS, SLUICE_RSS_INNER, rte_eth_conf};
 use etherparse::PacketBuilder;
 use nix::sched::{CloneFlags, unshare};
-
-pub(super) fn start_eal() -> (Eal, Mempool) {
-    let eal = Eal::start(&EalOptions::ordinary(64)).unwrap();
-    let options = PoolOptions {
-        name: "p".to_owned(),
-        mbufs: 2047,
-        data_room: 2048,
-        cache: 0,
-        numa_node: None,
-    };
-    let pool = Mempool::new(&eal, &options).unwrap();
-    (eal, pool)
-}
 
 fn spec(settings: NicSettings) -> DeviceSpec {
     DeviceSpec::null("nic").unwrap().treated_as_nic(settings)
@@ -41,18 +28,23 @@ fn nic_with_fewer_queues_than_workers_starts_with_all_its_queues() {
 }
 
 #[test]
-fn unsupported_setting_error_names_the_key() {
+fn unsupported_speed_error_names_the_key() {
     let (eal, pool) = start_eal();
-    let plain = NicSettings::default;
-    for (settings, expected) in [
-        (NicSettings { speed: Some(25_000), ..plain() }, "speed"),
-        (NicSettings { fec: Some(Fec::Rs), ..plain() }, "fec"),
-        (NicSettings { flow_control: Some(FlowControl::Off), ..plain() }, "flow_control"),
-    ] {
-        let mut device = Device::plug(&eal, &spec(settings)).unwrap();
-        let error = device.start(&DeviceConfig::bridge(1500), &pool).unwrap_err();
-        assert!(matches!(error, DeviceError::Setting { key, .. } if key == expected), "{error}");
-    }
+    let settings = NicSettings { speed: Some(25_000), ..NicSettings::default() };
+    let mut device = Device::plug(&eal, &spec(settings)).unwrap();
+    let error = device.start(&DeviceConfig::bridge(1500), &pool).unwrap_err();
+    assert!(matches!(error, DeviceError::Setting { key: "speed", .. }), "{error}");
+}
+
+#[test]
+fn nic_runs_without_the_link_settings_that_it_refuses() {
+    let (eal, pool) = start_eal();
+    let (fec, flow_control) = (Some(Fec::Rs), Some(FlowControl::Off));
+    let settings = NicSettings { fec, flow_control, ..NicSettings::default() };
+    let mut device = Device::plug(&eal, &spec(settings)).unwrap();
+    let _queues = device.start(&DeviceConfig::bridge(1500), &pool).unwrap();
+    assert_eq!(device.link(), LinkState::Up);
+    assert_eq!(device.nic().unwrap().refused, ["flow_control", "fec"]);
 }
 
 #[test]
