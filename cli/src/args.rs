@@ -48,7 +48,7 @@ pub(crate) use self::create::{Create, Edit};
 pub(crate) use self::events::{Events, Severity};
 pub(crate) use self::fabric::{Fabric, FabricCommand, Frr};
 pub(crate) use self::fdb::{Fdb, FdbAdd, FdbDel, FdbFlush, FdbHistory, FdbShow};
-pub(crate) use self::host::{Host, HostSetup};
+pub(crate) use self::host::{Host, HostSetup, HostTest};
 pub(crate) use self::hosts::Hosts;
 pub(crate) use self::interface::{
     Interface, InterfaceAdd, InterfaceReload, InterfaceRemove, Setting,

@@ -57,7 +57,7 @@ exit_codes! {
         "Review them, then `sluice apply`.";
     TraceDropped = 11, "trace_dropped", "`trace` found that the frame would be dropped.",
         "Read the lines WHY and FIX.";
-    Problems = 12, "problems", "`status`, `check`, `host setup`, `drops --accounting` or a `cluster` command found problems, `ping` got no reply on a path, or a `drill` found nothing to take over, duplicates or too long a gap. The result is complete.",
+    Problems = 12, "problems", "`status`, `check`, `host setup`, `host test`, `drops --accounting` or a `cluster` command found problems, `ping` got no reply on a path, or a `drill` found nothing to take over, duplicates or too long a gap. The result is complete.",
         "Follow the remedy in each line.";
 }
 

@@ -3,13 +3,14 @@
 use std::io::Write as _;
 use std::ops::ControlFlow;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use bridge_model::text::{cut_long_words, escape_lines};
 use cluster::logging;
 use daemon::drivers::link_watchdog;
 use daemon::startup::args::Args;
 use daemon::startup::exit::Exit;
-use daemon::startup::{host_setup, lifecycle, node_file};
+use daemon::startup::{host_setup, host_test, lifecycle, node_file};
 
 /// Uses mimalloc as the allocator. A change to a large site allocates and frees some hundred thousand small objects,
 /// which takes 50% longer with the C library's allocator.
@@ -33,6 +34,8 @@ fn main() -> ExitCode {
         })
     } else if args.setup.setup_host {
         host_setup::run(&args.config, &args.setup)
+    } else if let [first, second] = &args.test_ports[..] {
+        host_test::run(&args.config, [first, second], Duration::from_millis(args.test_milliseconds))
     } else {
         let _log = logging::start();
         lifecycle::run(&args.config).map(|()| Exit::Ok)

@@ -25,3 +25,4 @@ pub mod plan;
 pub mod probe;
 mod saved_interface;
 pub mod setup;
+pub mod spare;

@@ -50,6 +50,9 @@ const REPLACEABLE: [&str; 30] = [
 /// Drivers that do no DMA themselves, so vfio accepts them in an IOMMU group.
 const HARMLESS_IN_GROUP: [&str; 2] = ["vfio-pci", "pci-stub"];
 
+/// An interface in another namespace counts as used: it may be this machine's uplink.
+const ELSEWHERE: &str = "belongs to another network namespace";
+
 pub(crate) const INTEL: u16 = 0x8086;
 const MELLANOX: u16 = 0x15b3;
 
@@ -256,25 +259,23 @@ pub(crate) fn kernel_use(host: &Host, device: &PciDevice) -> Option<String> {
     if device.driver.is_none() || Binding::of(device).is_some() {
         return None;
     }
-    // An interface in another namespace may be this machine's uplink.
-    let elsewhere = || Some("belongs to another network namespace".to_owned());
     if device.kernel_names.is_empty() {
-        return elsewhere();
+        return Some(ELSEWHERE.to_owned());
     }
-    device.kernel_names.iter().find_map(|name| {
-        let Some(detail) = host.interface(name).and_then(|found| found.detail.as_ref()) else {
-            return elsewhere();
-        };
-        let upper = host
-            .interfaces
-            .iter()
-            .find(|upper| upper.detail.as_ref().is_some_and(|detail| detail.lower.contains(name)));
-        match (&detail.master, upper) {
-            (Some(master), _) => Some(format!("is a port of {master}")),
-            (None, Some(upper)) => Some(format!("carries {}", upper.name)),
-            (None, None) => {
-                host.management.routed.contains(name).then(|| "has an address".to_owned())
-            }
-        }
-    })
+    device.kernel_names.iter().find_map(|name| interface_use(host, name))
+}
+
+/// Like [`kernel_use`], for one kernel interface.
+pub(crate) fn interface_use(host: &Host, name: &str) -> Option<String> {
+    let Some(detail) = host.interface(name).and_then(|found| found.detail.as_ref()) else {
+        return Some(ELSEWHERE.to_owned());
+    };
+    let upper = host.interfaces.iter().find(|upper| {
+        upper.detail.as_ref().is_some_and(|detail| detail.lower.iter().any(|lower| lower == name))
+    });
+    match (&detail.master, upper) {
+        (Some(master), _) => Some(format!("is a port of {master}")),
+        (None, Some(upper)) => Some(format!("carries {}", upper.name)),
+        (None, None) => host.management.routed.contains(name).then(|| "has an address".to_owned()),
+    }
 }

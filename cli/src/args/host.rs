@@ -1,6 +1,7 @@
 //! The arguments of `sluice host`.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
@@ -9,6 +10,8 @@ use clap::{Args, Subcommand};
 pub(crate) enum Host {
     /// Prepare this host to forward, now and after every boot: hugepages, NIC drivers, a first node file, the service
     Setup(HostSetup),
+    /// Try what Sluice relies on, and measure the rate, on two unused ports that are cabled to each other
+    Test(HostTest),
 }
 
 /// Arguments of `host setup`.
@@ -26,6 +29,21 @@ pub(crate) struct HostSetup {
     /// Do not ask
     #[arg(short, long)]
     pub(crate) yes: bool,
+    /// The node file [default: /etc/sluice/sluice.toml]
+    #[arg(long, value_name = "FILE")]
+    pub(crate) config: Option<PathBuf>,
+}
+
+/// Arguments of `host test`.
+#[derive(Debug, Args)]
+pub(crate) struct HostTest {
+    /// One end of the cable: an interface of the node file, a kernel name or a PCI address
+    pub(crate) first: String,
+    /// The other end
+    pub(crate) second: String,
+    /// How long to measure each rate
+    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = super::timeout)]
+    pub(crate) duration: Duration,
     /// The node file [default: /etc/sluice/sluice.toml]
     #[arg(long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,

@@ -1,4 +1,4 @@
-//! `sluice check --host`: whether this machine can run the daemon.
+//! `sluice check --host` and `sluice host test`: whether this machine and its NICs can run the daemon.
 //!
 //! The CLI runs the daemon's own check and prints the findings, so the two cannot disagree and the CLI needs no DPDK.
 
@@ -12,6 +12,7 @@ use std::process::{self, Command, Stdio};
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::args::HostTest;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::{Colour, Output, Report, Tone};
@@ -95,10 +96,39 @@ pub(super) fn config_arguments(config: Option<&Path>) -> impl Iterator<Item = Os
 
 /// Runs the daemon's check of the node file `config` (default: the daemon's own).
 pub(super) fn check<W: Write>(config: Option<&Path>, out: &mut Output<W>) -> Result<Exit, Failure> {
-    let daemon = Daemon::find()?;
     let mut arguments = Vec::from(["--check-host", "-o", "json"].map(OsString::from));
     arguments.extend(config_arguments(config));
-    let DaemonOutput { value, code } = daemon.run_json(&arguments)?;
+    report(&arguments, text, out)
+}
+
+/// Runs the daemon's test of two ports.
+pub(super) fn test<W: Write>(given: &HostTest, out: &mut Output<W>) -> Result<Exit, Failure> {
+    let time = format!("--test-milliseconds={}", given.duration.as_millis().max(1));
+    let mut arguments =
+        Vec::from(["--test-ports", &given.first, &given.second, &time].map(OsString::from));
+    arguments.extend(config_arguments(given.config.as_deref()));
+    report(&arguments, test_text, out)
+}
+
+fn test_text(findings: &[Finding], colour: Colour) -> String {
+    let failed = findings.iter().filter(|finding| finding.severity.eq_ignore_ascii_case("fail"));
+    let failed: Vec<&str> = failed.map(|finding| finding.subject.as_str()).collect();
+    let lines = lines(findings, colour);
+    if failed.is_empty() {
+        format!("{lines}the ports have passed\n")
+    } else {
+        format!("{lines}the ports have failed: {}\n", failed.join("; "))
+    }
+}
+
+/// Runs the daemon, and prints its findings.
+fn report<W: Write>(
+    arguments: &[OsString],
+    text: fn(&[Finding], Colour) -> String,
+    out: &mut Output<W>,
+) -> Result<Exit, Failure> {
+    let daemon = Daemon::find()?;
+    let DaemonOutput { value, code } = daemon.run_json(arguments)?;
     let findings = findings(&value).map_err(|why| daemon.unreadable(&why))?;
     let names = findings.iter().map(|finding| finding.subject.clone()).collect();
     let text = text(&findings, out.colour);

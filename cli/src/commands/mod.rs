@@ -89,6 +89,7 @@ pub(crate) fn run<W: Write>(arguments: Arguments, mut output: Output<W>) -> Resu
         ))),
         Command::Check(given) => check::run(&given, out),
         Command::Host(Host::Setup(given)) => host_setup::run(&given, out),
+        Command::Host(Host::Test(given)) => host::test(&given, out),
         Command::Completion { shell } => offline::completion(shell, out),
         Command::Man { directory } => offline::man(&directory),
         online => {

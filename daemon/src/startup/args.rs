@@ -27,6 +27,12 @@ pub struct Args {
     /// How to print the findings.
     #[arg(short, long, value_enum, default_value_t = Format::Table, requires = "check_host")]
     pub output: Format,
+    /// Test these two ports for `sluice host test`, and print the report as JSON.
+    #[arg(long, hide = true, num_args = 2, action = clap::ArgAction::Set, conflicts_with_all = ["check_host", "setup_host"])]
+    pub test_ports: Vec<String>,
+    /// How long the test measures each rate.
+    #[arg(long, hide = true, default_value_t = 0, requires = "test_ports")]
+    pub test_milliseconds: u64,
     /// What `sluice host setup` asks for.
     #[command(flatten)]
     pub setup: Setup,

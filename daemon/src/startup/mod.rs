@@ -5,6 +5,7 @@ pub mod control_socket;
 pub mod engine;
 pub mod exit;
 pub mod host_setup;
+pub mod host_test;
 pub mod initial_site;
 pub mod lifecycle;
 pub mod node_file;

@@ -46,6 +46,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("rte-rs", &["dpdk-sys", "wire"]),
     // `pmd-config` parses values in the same way as the site file.
     ("pmd-config", &["bridge-model", "rte-rs", "atomic-file"]),
+    ("nic-test", &["pmd-config", "rte-rs"]),
     ("fwd-worker", &["bridge-model", "fwd", "rte-rs", "wire"]),
     // `loadgen` opens devices as a gateway does and uses addresses and tags, but none of the code that it measures.
     ("loadgen", &["bridge-model", "pmd-config", "rte-rs", "wire", "atomic-file"]),
@@ -78,7 +79,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
 ];
 
 /// The crates that the daemon, as the composition root, may depend on.
-const DAEMON_DEPENDENCIES: [&str; 16] = [
+const DAEMON_DEPENDENCIES: [&str; 17] = [
     "atomic-file",
     "bridge-model",
     "fabric",
@@ -92,6 +93,7 @@ const DAEMON_DEPENDENCIES: [&str; 16] = [
     "fwd",
     "fwd-worker",
     "pmd-config",
+    "nic-test",
     "rte-rs",
     "dpdk-sys",
     "loadgen",

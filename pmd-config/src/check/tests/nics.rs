@@ -132,6 +132,47 @@ fn ignored_speed_fails_the_check_but_not_the_daemon() {
 }
 
 #[test]
+fn flow_control_on_an_e810_fails_the_check() {
+    let mut fake = FakeHost::bare();
+    fake.nic("0000:5e:00.1", Some("vfio-pci"), None, Some(23));
+    let node = node(&format!("[interfaces.a]\n{PCI}\nflow_control = 'off'"));
+    for (model, is_refused) in [("0x1592", true), ("0x1572", false)] {
+        fake.write(&format!("{DEVICE}/device"), model);
+        let text = check_for_operator(&node, &fake.probe()).to_string();
+        assert_eq!(text.contains("fix: remove `flow_control`"), is_refused, "{text}");
+    }
+}
+
+#[test]
+fn multi_packet_queues_turn_fast_free_off_and_cannot_be_added_later() {
+    use rte_rs::TransmitFree::{AnyPool, OnePool};
+    let mut fake = FakeHost::bare();
+    fake.nic("0000:5e:00.1", Some("mlx5_core"), Some("ens1"), None).hugepages(0, 2048, 1024, 1024);
+    fake.write("dev/infiniband/uverbs0", "");
+    let [off, on] = [0, 1].map(|value| {
+        let node = node(&format!("[interfaces.a]\n{PCI}\ndriver_args = 'a=1,mprq_en={value}'"));
+        check(&node, &fake.probe()).into_plan().unwrap()
+    });
+    let found = [(&off, &off), (&on, &off), (&off, &on)].map(|(started, opened)| {
+        crate::bring_up::transmit_free(started, &opened.interfaces[0]).ok()
+    });
+    assert_eq!(found, [Some(OnePool), Some(AnyPool), None]);
+}
+
+#[test]
+fn nic_that_a_process_has_mapped_is_not_spare() {
+    let mut fake = FakeHost::bare();
+    fake.nic("0000:5e:00.1", Some("uio_pci_generic"), None, None);
+    let node = node(&format!("[interfaces.a]\n{PCI}\nrx_checksum = true"));
+    assert!(crate::spare::find(&node, &fake.probe(), "a").unwrap().1.rx_checksum);
+    fake.write("proc/77/maps", &format!("1000-2000 rw-s 0 00:14 1 /{DEVICE}/resource0\n"));
+    for name in ["a", "5e:00.1"] {
+        let error = crate::spare::find(&node, &fake.probe(), name).unwrap_err().to_string();
+        assert!(error.contains("is in use by process 77"), "{error}");
+    }
+}
+
+#[test]
 fn x710_without_iommu_is_refused_unless_vfio_may_run_without() {
     let mut fake = FakeHost::bare();
     fake.nic("0000:5e:00.1", Some("i40e"), Some("ens1"), None);
