@@ -21,7 +21,7 @@ def run(report: Report) -> None:
         conditions = rig.gateway.conditions
         rig.play(("wide", frame(payload=bytes(1500))))
         report.eventually("the first MAC is learned", rig.gateway.macs)
-        report.check("limits that cost nothing are no condition", lacks("PORT_MTU", "MAC_LIMIT_REACHED")(conditions()), conditions())
+        report.check("harmless limits are no condition", lacks("PORT_MTU", "MAC_LIMIT_REACHED")(conditions()), conditions())
         rig.play(("wide", frame(payload=bytes(1501))), ("wide", frame(src=GUEST)))
         report.eventually("one long frame names both MTUs", conditions,
                           has("PORT_MTU", "from wide (MTU 1508) are dropped, because narrow has an MTU of 1500"))
