@@ -26,6 +26,7 @@ const FILES: &[&str] = &[
     "v1/rebalance",
     "v1/redundancy",
     "v1/resources",
+    "v1/source_guard",
     "v1/state",
     "v1/suppression",
     "v1/tokens",

@@ -18,7 +18,7 @@ vlanLinks:
   - {gatewayBridge: gw, vid: 10, bridge: web}
 accessPorts:
   - {name: p0, bridge: web, host: h, interface: vm0}
-  - {name: p1, bridge: web, host: h, interface: vm1}
+  - {name: p1, bridge: web, host: h, interface: vm1, isolated: true, sourceGuard: [10.0.0.0/8, 192.0.2.7, "2001:db8::/32"]}
   - {name: p2, bridge: stack, host: h, interface: vm2}
   - {name: p3, bridge: web, host: v4, interface: vm0}
   - {name: p4, bridge: web, host: v6, interface: vm0}

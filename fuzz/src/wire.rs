@@ -12,6 +12,7 @@ use wire::ip::{self, Datagram, Packet};
 use wire::lacpdu::SlowPdu;
 use wire::membership::Query;
 use wire::neighbor::{Arp, Discovery, ETHER_TYPE_ARP, advertising_router, icmpv6_checksum};
+use wire::sender::Sender;
 use wire::{bfd, bpdu, checksum, icmp, lacpdu, lldp, reserved, text, tunnel};
 
 /// Checks that no parser panics on any frame, and that parsed messages round-trip through their builders.
@@ -30,6 +31,7 @@ pub fn wire(frame: &[u8]) {
         "nobody can guess a seal"
     );
     slow(frame, &header);
+    sender(frame, &header);
     if let Some(found) = InnerIp::of(frame) {
         segment_size(frame, &found);
     }
@@ -47,6 +49,19 @@ pub fn wire(frame: &[u8]) {
     fragments(header.type_or_length, payload);
     tunnels(payload);
     control(payload);
+}
+
+/// Checks that the source guard sees the address that the strict parsers see, and that a further tag hides nothing.
+fn sender(frame: &[u8], header: &Header) {
+    let Ok(sender) = Sender::of(frame) else { return };
+    let tagged = [&frame[..12], &[0x81, 0, 0, 0], &frame[12..]].concat();
+    assert!(Sender::of(&tagged).ok().is_none_or(|again| again == sender));
+    let payload = &frame[header.payload_offset()..];
+    let source = match header.type_or_length {
+        ETHER_TYPE_ARP => Arp::parse(payload).map(|arp| arp.sender.into()),
+        other => Packet::parse(other, payload).and_then(Result::ok).map(|packet| packet.source),
+    };
+    assert!(source.is_none() || source == sender.map(|sender| sender.address));
 }
 
 /// Checks that any filter program terminates on any frame. The input serves as both program and frame.

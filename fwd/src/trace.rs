@@ -25,6 +25,7 @@ use crate::pipeline::{
     redirect_target, siblings, strip_outer_headers, tunnel_fragment, tunnel_to_df,
 };
 
+pub use crate::image::Violation;
 use egress::EgressTrace;
 pub use outcome::{Copy, Entry, Learning, Route, Step, Trace, Verdict};
 
@@ -175,6 +176,7 @@ impl<'i> Tracer<'i> {
         let mut opened = HeapFrame::new(frame);
         strip_outer_headers(&mut opened, tunnelled, parsed.rx_meta.pop());
         parsed.rx_meta = parsed.rx_meta.popped();
+        parsed.class = self.image.decode_isolation(parsed.class);
         self.forward(&parsed, opened.bytes())
     }
 
@@ -185,6 +187,14 @@ impl<'i> Tracer<'i> {
         if self.lease == Lease::Expired && !self.interface.is_in_transit && class.vid() != 0 {
             self.steps.push(Step::LeaseExpired);
             return Err(DropReason::TrunkStandby);
+        }
+        if let Some(guard) = image.source_guard(&class) {
+            let checked = guard.check(frame);
+            self.steps.push(Step::SourceGuard(checked));
+            checked.map_err(Violation::reason)?;
+        }
+        if class.mark.segment() == Mark::ISOLATED.segment() && image.fid(fid).has_isolation {
+            self.steps.push(Step::Isolated);
         }
         self.steps.extend(parsed.ingress_bucket(image).map(|bucket| Step::RateLimit(bucket.rate)));
         self.source(parsed)?;
@@ -199,9 +209,9 @@ impl<'i> Tracer<'i> {
                 Ok(Verdict::Send(vec![exit.bridged(self.bridge_port(index))]))
             }
             Destination::Drop(reason) => {
-                let to = redirect_target(image, reason, parsed).ok_or(reason)?;
+                let (to, mark) = redirect_target(image, reason, parsed).ok_or(reason)?;
                 self.steps.push(Step::Redirected);
-                Ok(Verdict::Send(vec![EgressTrace { mark: Mark::REDIRECTED, ..exit }.copy(to)]))
+                Ok(Verdict::Send(vec![EgressTrace { mark, ..exit }.copy(to)]))
             }
             Destination::Unknown => {
                 if let Some(answer) = self.answer(parsed, frame) {

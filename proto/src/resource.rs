@@ -26,6 +26,7 @@ mod mirror;
 mod overlay;
 mod ports;
 mod rate_limit;
+mod source_guard;
 
 pub use failover::failover;
 pub use mask::merge;
@@ -281,6 +282,7 @@ impl From<&VlanLink> for v1::VlanLink {
             join: link.join,
             inner_vid: link.key.inner_vid.map(raw),
             rate_limit: rate_limit::write(link.rate_limit),
+            source_guard: link.source_guard.as_ref().map(source_guard::write),
         }
     }
 }
@@ -333,6 +335,7 @@ pub fn vlan_link(path: &str, link: &v1::VlanLink) -> Result<VlanLink, BadField> 
         bridge: name(&at("bridge"), &link.bridge)?,
         join: link.join,
         rate_limit: rate_limit::read(path, link.rate_limit)?,
+        source_guard: source_guard::read(path, link.source_guard.as_ref())?,
     })
 }
 

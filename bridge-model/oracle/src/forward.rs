@@ -36,6 +36,9 @@ impl Oracle {
         }
         match self.look_up(arrival, destination) {
             Some(bridge_port) if bridge_port == arrival.bridge_port => Err(DropReason::Hairpin),
+            Some(bridge_port) if self.site.isolates(arrival, &bridge_port) => {
+                Err(DropReason::PortIsolated)
+            }
             Some(bridge_port) if self.site.redirects(arrival, &bridge_port) => {
                 Ok(self.send_copies(arrival, transit, &[bridge_port], None))
             }
@@ -86,9 +89,15 @@ impl Oracle {
         if others.is_empty() && listeners.is_none() {
             return Err(DropReason::NoDestination);
         }
+        let is_isolating = others.iter().any(|to| self.site.isolates(arrival, to));
+        others.retain(|to| !self.site.isolates(arrival, to));
         others.retain(|bridge_port| !self.site.violates_split_horizon(arrival, bridge_port));
         if others.is_empty() && (listeners.is_none() || arrival.is_tunnelled()) {
-            return Err(DropReason::SplitHorizon);
+            return Err(if is_isolating {
+                DropReason::PortIsolated
+            } else {
+                DropReason::SplitHorizon
+            });
         }
         if group.is_none() {
             others.retain(|bridge_port| {
@@ -120,9 +129,12 @@ impl Oracle {
             Domain::Bridge(name) | Domain::Transparent(name) => self.site.bridge(name),
             Domain::Transit(..) => None,
         };
-        let mark = Mark::from(self.site.segment_of(arrival));
+        let is_isolated = self.site.is_from_isolated(arrival);
+        let mark =
+            if is_isolated { Mark::ISOLATED } else { Mark::from(self.site.segment_of(arrival)) };
         let mark = match flooded {
             Some(_) => mark.flooded(),
+            None if arrival.is_tunnelled() && is_isolated => Mark::ISOLATED_REDIRECTED,
             None if arrival.is_tunnelled() => Mark::REDIRECTED,
             None => mark,
         };
@@ -232,7 +244,7 @@ impl Site {
         arrival.is_tunnelled()
             && (is_host || self.shares(&self.view.host, &key))
             && arrival.bridge_port != host.bridge_port()
-            && arrival.mark() == Mark::NONE
+            && (arrival.mark() == Mark::NONE || self.has_isolation_mark(arrival, Mark::ISOLATED))
             && self.topology.trunks.values().any(has_failed)
     }
 

@@ -8,10 +8,12 @@
 
 mod frame;
 pub mod overlay;
+mod port_security;
 mod random;
 mod site;
 
 pub use frame::frame;
+pub use port_security::{guarded_payload, source_guard, with_port_security};
 pub use random::Random;
 pub use site::{
     INTERFACES, VIDS, end_host, host, interface, name, random_view, topology, vid, view,

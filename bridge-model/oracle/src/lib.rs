@@ -28,6 +28,7 @@ mod forward;
 mod fragment;
 pub mod generate;
 mod groups;
+mod isolation;
 mod learn;
 mod leases;
 mod outcome;
@@ -37,6 +38,7 @@ mod rate_limit;
 mod reserved;
 mod rewrite;
 mod site;
+mod source_guard;
 mod storm;
 mod suppress;
 mod tunnel;
@@ -55,6 +57,7 @@ use bridge_model::topology::{Ageing, LinkKey, StormControl, Topology};
 use bridge_model::types::{IndividualMac, InterfaceId, MacAddr, Name, VlanId};
 use wire::ethernet::Header;
 use wire::reserved as reserved_addresses;
+use wire::tunnel::Mark;
 
 use classify::{Arrival, Ingress};
 use fdb::Fdb;
@@ -187,6 +190,8 @@ impl Oracle {
         // 2.5 and 3: classification.
         let arrival = self.site.classify(ports, &header)?;
         let transit = Transit::new(frame, header, arrival.popped);
+        // 2.8: a frame that the source guard refuses counts against no limit.
+        self.site.check_source_guard(&arrival, frame)?;
         // 2.7: the rate limit comes before the limits of rule 2.6.
         if let Some(limit) = self.site.rate_limit(&arrival.domain, &arrival.bridge_port) {
             self.rate_buckets.admit(self.now, limit, Direction::In, &transit)?;
@@ -230,9 +235,11 @@ impl Oracle {
             popped: 0,
             storm: StormControl::OFF,
         };
-        if !inner.mark.is_redirected() {
+        if !inner.mark.is_redirected()
+            && !self.site.has_isolation_mark(&arrival, Mark::ISOLATED_REDIRECTED)
+        {
             self.learn(&arrival, inner.source)?;
-        } else if !inner.mark.is_flooded() && inner.header.destination.is_group() {
+        } else if inner.mark == Mark::TENTATIVE && inner.header.destination.is_group() {
             self.learn_tentatively(&arrival, inner.source)?;
         }
         let transit = Transit::unchanged(&inner.frame, inner.header).with_priority(inner.priority);

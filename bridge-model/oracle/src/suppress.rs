@@ -55,6 +55,8 @@ impl Oracle {
         let bridge_port = self.look_up_bridge(arrival, owner)?;
         if bridge_port == arrival.bridge_port
             || self.site.violates_split_horizon(arrival, &bridge_port)
+            || self.site.isolates(arrival, &bridge_port)
+            || self.site.is_from_isolated(arrival) && self.site.peer_at(&bridge_port).is_some()
             || mac == transit.header.source
         {
             return None;

@@ -152,6 +152,15 @@ drop_reasons! {
     RateLimitIngress = "rate_limit_ingress", Admission, Expected,
         "The access port, or a VLAN on the trunk, sends more than the `rateLimit` of that port or VLAN link allows.",
         "Nothing if the limit is meant to hold: TCP finds it by losing frames. Otherwise raise `rateLimit.ingress`; on a trunk, the sample names the VLAN.";
+    SourceGuardAddress = "source_guard_address", Admission, Attack,
+        "An IP packet, ARP message or neighbour advertisement uses an address that the `sourceGuard` of its access port or VLAN link does not list.",
+        "Look at the sample frame. If the address belongs there, add it to `sourceGuard.addresses`.";
+    SourceGuardServer = "source_guard_server", Admission, Attack,
+        "A DHCP server's message, a router advertisement or an IPv6 redirect comes from an access port or VLAN link whose `sourceGuard` does not allow it.",
+        "Look at the sample frame. If the server or router belongs there, set `sourceGuard.dhcpServer` or `sourceGuard.routerAdvertisements`.";
+    SourceGuardHeader = "source_guard_header", Admission, Attack,
+        "The `sourceGuard` of the access port or VLAN link cannot check the frame: its headers are cut short, continue in another fragment, are unknown, or are nested more than 8 deep.",
+        "Find the sender by the sample frame. Ordinary IP stacks send no such frames.";
     MacLimit = "mac_limit", Learn, Capacity,
         "The bridge or port has reached its MAC limit, and its policy drops frames from new MACs.",
         "Raise `macLimit`, set `macLimitPolicy: forward`, or find the end host that sends from many MACs.";
@@ -218,6 +227,9 @@ drop_reasons! {
     AnnouncementStale = "announcement_stale", Learn, Expected,
         "A host that was cut off announced a MAC that has moved elsewhere meanwhile.",
         "Nothing, if the end host has moved. Otherwise two end hosts have the same MAC.";
+    PortIsolated = "port_isolated", Forward, Expected,
+        "The frame comes from an isolated access port, and its only way out is another isolated port.",
+        "Nothing if the ports are meant to be apart. Otherwise remove `isolated` from one of them.";
     NoDestination = "no_destination", Forward, Expected,
         "The frame has to be flooded, but its bridge has no other port that is up.",
         "Bind or bring up another port of the bridge.";

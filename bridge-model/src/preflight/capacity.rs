@@ -64,6 +64,17 @@ pub enum Excess {
         /// Number of VLAN links that the bridge would have.
         count: usize,
     },
+    /// The VLAN links would need the marks that isolated ports use in tunnel headers.
+    #[error(
+        "bridges/{bridge}: {count} VLAN links would lead into it, and a bridge with isolated ports has at \
+         most {limit}: link the other VLANs to another bridge",
+        limit = SegmentId::MAX_WITH_ISOLATION.0
+    )]
+    LinksWithIsolation {
+        bridge: Name,
+        /// Number of VLAN links that the bridge would have.
+        count: usize,
+    },
     /// The export would be too long to be read back.
     #[error(
         "the site would take {bytes} bytes as a document, and the limit is {DOCUMENT_BYTES}: remove \
@@ -104,6 +115,7 @@ impl Excess {
         match self {
             Self::Count { limit, .. } => *limit,
             Self::Links { .. } => SegmentId::MAX.0.into(),
+            Self::LinksWithIsolation { .. } => SegmentId::MAX_WITH_ISOLATION.0.into(),
             Self::SiteSize { .. } => DOCUMENT_BYTES,
             Self::SiteValues { .. } | Self::DocumentValues => DOCUMENT_VALUES,
             Self::ObjectSize { .. } => OBJECT_BYTES,
@@ -168,19 +180,29 @@ fn longest_line(text: &str) -> &str {
     text.lines().max_by_key(|line| line.len()).unwrap_or_default()
 }
 
-/// Checks that no bridge with a VNI gets more VLAN links than there are segment IDs.
+/// Checks that no bridge gets more VLAN links than there are segment IDs for them.
 fn check_links(before: &Topology, after: &Topology) -> Result<(), Excess> {
     let numbered = |site: &Topology, bridge: &Name| {
         let has_vni = site.bridges.get(bridge).is_some_and(|bridge| bridge.vni.is_some());
         if has_vni { site.index().links_of_bridge(bridge).count() } else { 0 }
     };
+    let beside_isolation = |site: &Topology, bridge: &Name| {
+        let index = site.index();
+        if index.has_isolated_ports(bridge) { index.links_of_bridge(bridge).count() } else { 0 }
+    };
+    let ports = before.access_ports.diff(&after.access_ports).into_iter();
+    let isolating = ports.filter_map(|(_, _, new)| Some(&new.filter(|port| port.isolated)?.bridge));
     let links = before.vlan_links.diff(&after.vlan_links).into_iter();
     let linked = links.filter_map(|(_, _, new)| Some(&new?.bridge));
     let changed = before.bridges.diff(&after.bridges).into_iter().map(|(name, ..)| name);
-    for bridge in linked.chain(changed).collect::<BTreeSet<_>>() {
+    for bridge in linked.chain(changed).chain(isolating).collect::<BTreeSet<_>>() {
         let count = numbered(after, bridge);
         if count > SegmentId::MAX.0.into() && count > numbered(before, bridge) {
             return Err(Excess::Links { bridge: bridge.clone(), count });
+        }
+        let count = beside_isolation(after, bridge);
+        if count > beside_isolation(before, bridge).max(SegmentId::MAX_WITH_ISOLATION.0.into()) {
+            return Err(Excess::LinksWithIsolation { bridge: bridge.clone(), count });
         }
     }
     Ok(())

@@ -126,6 +126,7 @@ fn of_object(object: &Object) -> LogVersion {
         .max(of_mac_policy(object))
         .max(of_mirror(object))
         .max(of_rate_limit(object))
+        .max(of_port_security(object))
         .max(of_preferred_vids(object))
 }
 
@@ -216,6 +217,14 @@ fn of_rate_limit(object: &Object) -> LogVersion {
         _ => RateLimit::NONE,
     };
     if limit == RateLimit::NONE { LogVersion::V1 } else { LogVersion::V3 }
+}
+
+fn of_port_security(object: &Object) -> LogVersion {
+    match object.bare() {
+        Object::VlanLink(link) if link.source_guard.is_some() => LogVersion::V4,
+        Object::AccessPort(port) if port.source_guard.is_some() || port.isolated => LogVersion::V4,
+        _ => LogVersion::V1,
+    }
 }
 
 fn of_preferred_vids(object: &Object) -> LogVersion {
@@ -326,6 +335,21 @@ mod tests {
                 let text = format!("{object}, rateLimit: {limit}}}]");
                 assert_eq!(of_site(&crate::site::parse_objects("test", &text).unwrap()), version);
             }
+        }
+    }
+
+    #[test]
+    fn source_guard_and_isolation_need_log_version_4() {
+        let port = "accessPorts: [{name: p, bridge: web";
+        let link = "vlanLinks: [{gatewayBridge: gw, vid: 10, bridge: web";
+        for (object, keys, version) in [
+            (port, "sourceGuard: off, isolated: false", LogVersion::V1),
+            (port, "isolated: true, owner: ci", LogVersion::V4),
+            (port, "sourceGuard: []", LogVersion::V4),
+            (link, "sourceGuard: any", LogVersion::V4),
+        ] {
+            let site = crate::site::parse_objects("test", &format!("{object}, {keys}}}]")).unwrap();
+            assert_eq!(of_site(&site), version, "{keys}");
         }
     }
 

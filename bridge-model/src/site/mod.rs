@@ -5,7 +5,7 @@
 //! locations.
 //!
 //! Each key is declared with its field in [`crate::topology`], by the macro in `keys`. The formats of
-//! the values are in `values`, `overlay`, `storm` and `rate_limit`.
+//! the values are in `values`, `overlay`, `storm`, `rate_limit` and `source_guard`.
 
 mod document;
 mod emit;
@@ -21,6 +21,7 @@ pub(crate) mod overlay;
 pub(crate) mod rate_limit;
 mod reference;
 pub(crate) mod seed;
+pub(crate) mod source_guard;
 pub(crate) mod storm;
 mod suggest;
 pub(crate) mod values;

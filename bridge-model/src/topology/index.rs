@@ -22,6 +22,7 @@ pub struct Index {
     /// The (interface, name) of each bound access port, keyed by host.
     ports_by_host: Relation<Name, (Name, Name)>,
     ports_by_mirror: Relation<Name, Name>,
+    isolated_by_bridge: Relation<Name, Name>,
     links_by_bridge: Relation<Name, LinkKey>,
     linked_by_gateway: RedBlackTreeMapSync<Name, Linked>,
     trunks_by_gateway: Relation<Name, Name>,
@@ -97,6 +98,11 @@ impl Index {
         let ports =
             self.ports_by_host.starting_at(&binding.host, (interface.clone(), Name::VACANT));
         ports.take_while(move |(on, _)| *on == interface).map(|(_, port)| port)
+    }
+
+    /// Whether a bridge has an isolated access port, on any host.
+    pub fn has_isolated_ports(&self, bridge: &Name) -> bool {
+        self.isolated_by_bridge.count(bridge) > 0
     }
 
     /// The VLAN links that lead into a bridge.
@@ -189,6 +195,8 @@ impl Index {
                 port.binding.as_ref().map(|on| (&on.host, (on.interface.clone(), name.clone())))
             });
             self.ports_by_mirror.update((old, new), |port| paired(&port.mirror.to, name));
+            self.isolated_by_bridge
+                .update((old, new), |port| paired(port.isolated.then_some(&port.bridge), name));
         }
         for (key, old, new) in before.vlan_links.diff(&site.vlan_links) {
             self.links_by_bridge.update((old, new), |link| paired([&link.bridge], key));

@@ -5,12 +5,15 @@ use std::fmt;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use super::{MacLimit, MacPolicy, Mirror, NativeEgress, RateLimit, Seed, StormLimits, VlanSet};
+use super::{
+    MacLimit, MacPolicy, Mirror, NativeEgress, RateLimit, Seed, SourceGuard, StormLimits, VlanSet,
+};
 use crate::site::groups::{ATTACHMENT, BINDING, LINK_VIDS, MAC_LIMIT};
 use crate::site::keys::{Group, Key, site_keys};
 use crate::site::overlay::GROUP;
 use crate::site::rate_limit::RATE_LIMIT;
 use crate::site::seed::SEED;
+use crate::site::source_guard::SOURCE_GUARD;
 use crate::site::storm::{ACCESS_STORM, STORM_DEFAULT, TRUNK_STORM, trunk_storm_keys};
 use crate::site::values::{
     ADMIN, AGEING, BOOL, MODE, NAME, NATIVE_EGRESS, PREFERRED_VIDS, RESERVED, ReservedKeys, TPID,
@@ -372,6 +375,11 @@ site_keys! {
         rate_limit: RateLimit = RateLimit::NONE
             => Key::new("rateLimit", RATE_LIMIT).unset("unlimited").nested(RateLimit::keys)
             .note("See [Rate limits](../setup/rate-limits.md).");
+        /// The source addresses that may enter the bridge from the VLAN, and whether DHCP servers and
+        /// IPv6 routers may be there.
+        source_guard: Option<SourceGuard> = None
+            => Key::new("sourceGuard", SOURCE_GUARD).unset("off").nested(SourceGuard::keys)
+            .note("See [Source guard](../setup/port-security.md#source-guard).");
     }
     pub fn new(key: LinkKey, bridge: Name);
 }
@@ -401,6 +409,14 @@ site_keys! {
         rate_limit: RateLimit = RateLimit::NONE
             => Key::new("rateLimit", RATE_LIMIT).unset("unlimited").nested(RateLimit::keys)
             .note("See [Rate limits](../setup/rate-limits.md).");
+        /// The source addresses that the port may use, and whether a DHCP server or an IPv6 router may
+        /// be behind it.
+        source_guard: Option<SourceGuard> = None
+            => Key::new("sourceGuard", SOURCE_GUARD).unset("off").nested(SourceGuard::keys)
+            .note("See [Source guard](../setup/port-security.md#source-guard).");
+        /// The port exchanges no frames with the other isolated ports of its bridge, on any host.
+        isolated: bool = false => Key::new("isolated", BOOL)
+            .note("See [Port isolation](../setup/port-security.md#port-isolation).");
         /// BPDU guard: a spanning tree frame that arrives blocks the port, or its VLAN on a trunk. Use
         /// it where no bridge should be attached.
         bpdu_guard: bool = false => Key::new("bpduGuard", BOOL)

@@ -22,6 +22,7 @@ pub mod neighbor;
 pub mod probe;
 pub mod rarp;
 pub mod reserved;
+pub mod sender;
 pub mod text;
 pub mod tunnel;
 pub mod types;

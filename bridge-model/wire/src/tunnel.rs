@@ -36,12 +36,17 @@ impl Mark {
     /// The frame's source MAC is therefore not behind the sending host. No Ethernet segment has this number. A host
     /// also marks its own multicast queries like this, so that their source is not learned.
     ///
-    /// Only a frame without a mark is redirected. This excludes frames that were already redirected, flooded frames,
-    /// which other hosts also have, and frames from an Ethernet segment, which could loop back to it.
+    /// No frame is redirected twice. Nor is a flooded frame, which other hosts also have, or a frame from an Ethernet
+    /// segment, which could loop back to it.
     pub const REDIRECTED: Self = Self(Self::SEGMENT);
     /// Marks a broadcast that announces a MAC which may have left the sending host. A receiver that knows the MAC
     /// elsewhere drops it. The value is unambiguous, because a redirected broadcast is always marked as flooded too.
     pub const TENTATIVE: Self = Self::REDIRECTED;
+    /// Marks a frame from an isolated port. The isolated ports of a bridge count as one segment, to which no frame
+    /// returns. In a bridge without them this is the mark of a VLAN link.
+    pub const ISOLATED: Self = Self(0x7e);
+    /// Both [`Self::ISOLATED`] and [`Self::REDIRECTED`], in a bridge with isolated ports.
+    pub const ISOLATED_REDIRECTED: Self = Self(0x7d);
     const FLOODED: u8 = 0x80;
     const SEGMENT: u8 = 0x7f;
 

@@ -67,7 +67,7 @@ impl Assignment {
 
     /// Whether the key of a VLAN belongs to its link rather than to its bridge.
     pub(super) fn is_of_link(&self) -> bool {
-        matches!(self.key(), "bridge" | "join" | "innerVid" | "rateLimit")
+        matches!(self.key(), "bridge" | "join" | "innerVid" | "rateLimit" | "sourceGuard")
     }
 
     /// Returns the API field mask paths for the key.

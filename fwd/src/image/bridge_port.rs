@@ -1,6 +1,6 @@
 //! The egress description of one bridge port, in 16 bytes.
 
-use bridge_model::compile::{HostView, Redirect, TUNNEL_GROUP};
+use bridge_model::compile::{HostView, ISOLATED_GROUP, Redirect, TUNNEL_GROUP};
 use bridge_model::types::{InterfaceId, SegmentId, Tpid, VlanId, Vni};
 use wire::ethernet::{ADDRESSES_LEN, HEADER_LEN, has_tag_at};
 use wire::tunnel::Mark;
@@ -27,6 +27,8 @@ const _: () = assert!(size_of::<BridgePortImage>() == 16, "four to a cache line"
 const FLOODS_ELSEWHERE: u16 = u16::MAX - 1;
 /// Values of `group` at or above this encode the Ethernet segment of a bridge port that has no split-horizon group.
 const SEGMENTS: u16 = 0xff00;
+// One value keeps the frames of isolated ports from an isolated port: local ones by their group, others by their mark.
+const _: () = assert!(ISOLATED_GROUP == SEGMENTS | Mark::ISOLATED.0 as u16);
 
 /// Interface number of an unused bridge port. No interface or peer has it.
 const RETIRED: u16 = u16::MAX;
@@ -74,8 +76,14 @@ impl BridgePortImage {
         // For most frames, one end has neither a group nor a segment.
         class.group != 0
             && self.group != 0
-            && (self.group() == class.group
+            && (self.group == class.group
                 || class.group == TUNNEL_GROUP && self.is_in_segment(class.mark))
+    }
+
+    /// Whether this is an isolated access port. The last VLAN link of another bridge may have the same `group`.
+    #[inline]
+    pub(crate) const fn is_isolated(&self) -> bool {
+        self.group == ISOLATED_GROUP && self.vid() == 0
     }
 
     /// Whether this bridge port leads to the source segment named in another host's mark.

@@ -177,6 +177,8 @@ impl Image {
         let has_rate_limits = domains.fids.iter().any(|fid| fid.has_rate_limits);
         let has_mlag_ports = tables.lags.iter().any(|lag| lag.is_shared)
             && tables.fids.iter().any(|fid| !fid.mlag_ports.is_empty());
+        let has_source_guards = domains.fids.iter().any(|fid| fid.has_source_guards);
+        let has_isolation = domains.fids.iter().any(|fid| fid.has_isolation);
         Ok(Self {
             source: Arc::new(source),
             epoch: parts.epoch,
@@ -187,9 +189,15 @@ impl Image {
             absent,
             has_suppression,
             has_rate_limits,
+            has_source_guards,
+            has_isolation,
             has_mlag_ports,
             ticks_per_second: parts.ticks_per_second,
-            has_burst_extras: has_suppression || has_rate_limits || has_mlag_ports,
+            has_burst_extras: has_suppression
+                || has_rate_limits
+                || has_mlag_ports
+                || has_source_guards
+                || has_isolation,
             fids: domains.fids.into(),
             bridge_ports: domains.bridge_ports.into(),
             has_switchover: !tables.switchovers.is_empty(),
@@ -197,6 +205,7 @@ impl Image {
             floods: domains.floods.into(),
             policies: domains.policies.into(),
             policers: domains.policers.into(),
+            source_guards: domains.source_guards.into(),
             peers,
             lags: builder.lags.images.into(),
             lag_members,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bridge_model::catalog::reason::DropReason;
-use bridge_model::compile::TUNNEL_GROUP;
+use bridge_model::compile::{ISOLATED_GROUP, TUNNEL_GROUP};
 use bridge_model::types::{BridgePortId, Fid, SegmentId, UnderlayId};
 use wire::tunnel::Mark;
 
@@ -29,8 +29,9 @@ pub(crate) struct ClassEntry {
     pub(crate) group: u16,
     /// The mark sent to other hosts with the frame. For a decapsulated frame, the mark that it arrived with.
     pub(crate) mark: Mark,
-    /// Explicit padding, always 0. With implicit padding, [`wide`](Self::wide) would not compile to two loads.
-    pub(crate) spare: u8,
+    /// 1 for a frame from an isolated port that another host has redirected, else 0. With a `bool`,
+    /// [`wide`](Self::wide) would not compile to two loads.
+    pub(crate) redirects: u8,
 }
 
 const _: () = assert!(size_of::<ClassEntry>() == 16, "four to a cache line");
@@ -46,7 +47,7 @@ impl ClassEntry {
             vid_counter: 0,
             group: 0,
             mark: Mark::NONE,
-            spare: 0,
+            redirects: 0,
         }
     }
 
@@ -57,15 +58,19 @@ impl ClassEntry {
         bridge_port: &BridgePortImage,
         segment: SegmentId,
     ) -> Self {
-        // These frames did not arrive in a tunnel, even if the bridge port's egress is one.
-        let group = if bridge_port.group() == TUNNEL_GROUP { 0 } else { bridge_port.group() };
+        let (group, mark) = match bridge_port.group() {
+            _ if bridge_port.is_isolated() => (ISOLATED_GROUP, Mark::ISOLATED),
+            // These frames did not arrive in a tunnel, even if the bridge port's egress is one.
+            TUNNEL_GROUP => (0, Mark::from(segment)),
+            group => (group, Mark::from(segment)),
+        };
         Self {
             word,
             bridge_ports,
             vid_counter: bridge_port.vid_counter(),
             group,
-            mark: Mark::from(segment),
-            spare: 0,
+            mark,
+            redirects: 0,
         }
     }
 
@@ -82,7 +87,7 @@ impl ClassEntry {
             self.vid_counter as u64
                 | (self.group as u64) << 32
                 | (self.mark.0 as u64) << 48
-                | (self.spare as u64) << 56,
+                | (self.redirects as u64) << 56,
         ])
     }
 }
@@ -102,7 +107,7 @@ impl WideClass {
             vid_counter: second as u32,
             group: (second >> 32) as u16,
             mark: Mark((second >> 48) as u8),
-            spare: (second >> 56) as u8,
+            redirects: (second >> 56) as u8,
         }
     }
 

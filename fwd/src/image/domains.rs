@@ -9,7 +9,7 @@ use bridge_model::types::{BridgePortId, Fid};
 
 use super::egress_map::EgressMap;
 use super::error::{ImageError, check_limit, dangling, index_u32};
-use super::{BridgePortImage, BridgePortRange, FidImage, FidRules, Image, flood};
+use super::{BridgePortImage, BridgePortRange, FidImage, FidRules, GuardImage, Image, flood};
 use crate::policer::Policer;
 
 const MAX_BRIDGE_PORTS: usize = BridgePortId::MAX.0 as usize + 1;
@@ -26,6 +26,7 @@ pub(super) struct Domains {
     pub(super) bridge_ports: Vec<BridgePortImage>,
     pub(super) policies: Vec<MacPolicy>,
     pub(super) policers: Vec<Option<Arc<Policer>>>,
+    pub(super) source_guards: Vec<Option<Arc<GuardImage>>>,
     pub(super) floods: Vec<u32>,
     /// Number of unreferenced entries in `bridge_ports`.
     pub(super) waste: usize,
@@ -39,10 +40,19 @@ impl Domains {
             copy
         }
         let Some(image) = previous else {
-            let (fids, rules, policies, policers, floods) = Default::default();
+            let (fids, rules, policies, policers, source_guards, floods) = Default::default();
             // Index 0 holds an unused bridge port, which every lookup in an empty range resolves to.
             let bridge_ports = vec![BridgePortImage::UNUSED];
-            return Self { fids, rules, bridge_ports, policies, policers, floods, waste: 0 };
+            return Self {
+                fids,
+                rules,
+                bridge_ports,
+                policies,
+                policers,
+                source_guards,
+                floods,
+                waste: 0,
+            };
         };
         let mut fids = copy(&image.fids);
         set_switchover(&mut fids, &image.source.tables, false);
@@ -52,6 +62,7 @@ impl Domains {
             bridge_ports: copy(&image.bridge_ports[..image.source.bridge_ports]),
             policies: image.policies.to_vec(),
             policers: image.policers.to_vec(),
+            source_guards: image.source_guards.to_vec(),
             floods: copy(&image.floods),
             waste: image.source.waste,
         }
@@ -121,6 +132,12 @@ impl Domains {
                 .ok_or_else(|| dangling(limit.object.to_string(), "member", limit.bridge_port))? =
                 Some(policer_of(limit));
         }
+        for (number, guard) in &fid.source_guards {
+            self.source_guards.resize(end, None);
+            let slot = self.source_guards.get_mut(first as usize + number.index());
+            *slot.ok_or_else(|| dangling("a source guard", "member", number))? =
+                Some(Arc::new(GuardImage::new(guard)));
+        }
         let mut group = None;
         if let Some(flood_group) = fid.flood_group {
             group = Some(index_u32("members", self.bridge_ports.len())?);
@@ -136,6 +153,8 @@ impl Domains {
             drops_over_limit: over == OverLimit::Drop,
             suppresses: fid.suppress,
             has_rate_limits: !fid.rate_limits.is_empty(),
+            has_source_guards: !fid.source_guards.is_empty(),
+            has_isolation: fid.has_isolation,
             in_switchover: false,
             clamp_mtu: fid.tunnel_mtu.filter(|_| fid.clamp_mss).unwrap_or(0),
         })

@@ -34,7 +34,8 @@ impl Image {
             let (bridge_port, policy) =
                 (self.bridge_port(bridge_ports, number), self.policy(bridge_ports, number));
             let policer = self.policer(bridge_ports.index(number));
-            format!("fid {fid} member {number}: {bridge_port:?} {policy:?} {policer:?}")
+            let guard = self.source_guards.get(bridge_ports.index(number)).and_then(Option::as_ref);
+            format!("fid {fid} member {number}: {bridge_port:?} {policy:?} {policer:?} {guard:?}")
         }));
         for (first, count) in image.flood.into_iter().zip(image.flood_count) {
             let list = self.floods[first as usize..].iter().take(usize::from(count));

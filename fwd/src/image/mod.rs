@@ -26,6 +26,7 @@ mod mirror;
 mod peer;
 mod policers;
 mod rows;
+mod source_guard;
 mod standby;
 mod underlay;
 
@@ -35,7 +36,7 @@ use std::time::Duration;
 use bridge_model::catalog::reason::DropReason;
 use bridge_model::compile::{MacLimit, ReservedAction};
 use bridge_model::topology::MacPolicy;
-use bridge_model::types::{BridgePortId, Epoch, Fid, InterfaceId};
+use bridge_model::types::{BridgePortId, Epoch, Fid, InterfaceId, SegmentId};
 use wire::tunnel::Mark;
 
 use crate::counters::PortSlot;
@@ -50,6 +51,8 @@ pub(crate) use class::{BridgePortRange, ClassEntry, ClassKind, ClassTable, Class
 pub use error::ImageError;
 pub(crate) use lag::{LagImage, LagMemberImage};
 pub(crate) use peer::{Format, PathImage, PeerImage};
+pub(crate) use source_guard::GuardImage;
+pub use source_guard::Violation;
 pub(crate) use underlay::{
     LinkImage, Sender, SourceImage, Sources, UnderlayImage, VniImage, VniKey,
 };
@@ -73,6 +76,8 @@ pub struct Image {
     policies: Box<[MacPolicy]>,
     /// Rate limits, indexed like `bridge_ports`, up to the last that has one.
     policers: Box<[Option<Arc<Policer>>]>,
+    /// Source guards, indexed like `bridge_ports`, up to the last that has one.
+    source_guards: Box<[Option<Arc<GuardImage>>]>,
     /// Flood lists, as indices into `bridge_ports`.
     pub(crate) floods: Box<[u32]>,
     /// The far ends of tunnels, by [`PeerId`](bridge_model::types::PeerId), and then flood groups.
@@ -89,7 +94,11 @@ pub struct Image {
     pub(crate) has_rate_limits: bool,
     /// At least one bridge has [MLAG ports](Self::mlag_ports).
     pub(crate) has_mlag_ports: bool,
-    /// Any of the three flags above, so that a burst of a site with none tests only one.
+    /// At least one bridge port has a source guard.
+    pub(crate) has_source_guards: bool,
+    /// At least one bridge has isolated ports.
+    pub(crate) has_isolation: bool,
+    /// Any of the five flags above, so that a burst of a site with none tests only one.
     pub(crate) has_burst_extras: bool,
     /// At least one VLAN is in switchover.
     pub(crate) has_switchover: bool,
@@ -233,6 +242,10 @@ pub(crate) struct FidImage {
     pub(crate) suppresses: bool,
     /// At least one bridge port has a rate limit.
     pub(crate) has_rate_limits: bool,
+    /// At least one bridge port has a source guard.
+    has_source_guards: bool,
+    /// The bridge has an isolated port, on any host.
+    pub(crate) has_isolation: bool,
     /// A VLAN linked to this domain is in switchover.
     pub(crate) in_switchover: bool,
     /// The MTU, in bytes, that the TCP MSS is clamped to on tunnels; 0 is off.
@@ -357,8 +370,16 @@ impl Image {
         let bridge_ports = self.fid(word.fid()).bridge_ports;
         let bridge_port =
             self.bridge_port(bridge_ports, word.bridge_port()).unwrap_or(&BridgePortImage::UNUSED);
-        let (vid_counter, group) = (bridge_port.vid_counter(), bridge_port.group());
-        ClassEntry { word, bridge_ports, vid_counter, group, mark: Mark::NONE, spare: 0 }
+        ClassEntry::for_bridge_port(word, bridge_ports, bridge_port, SegmentId::NONE)
+    }
+
+    /// Splits [`Mark::ISOLATED_REDIRECTED`] into its two meanings, so that split horizon needs to know only one mark.
+    pub(crate) fn decode_isolation(&self, class: ClassEntry) -> ClassEntry {
+        if class.mark == Mark::ISOLATED_REDIRECTED && self.fid(class.word.fid()).has_isolation {
+            ClassEntry { mark: Mark::ISOLATED, redirects: 1, ..class }
+        } else {
+            class
+        }
     }
 
     /// Returns the bridge ports that a frame of `class` is flooded to: the [candidates](Self::flood_candidates) that
@@ -377,6 +398,11 @@ impl Image {
     pub(crate) fn no_flood_reason(&self, class: ClassEntry) -> DropReason {
         if self.flood_targets(class, Flood::Group).next().is_some() {
             return DropReason::UnknownUnicast;
+        }
+        if self.has_isolation
+            && self.flood_candidates(class, Flood::Group).any(BridgePortImage::is_isolated)
+        {
+            return DropReason::PortIsolated;
         }
         match self.flood_candidates(class, Flood::Group).next() {
             Some(_) => DropReason::SplitHorizon,

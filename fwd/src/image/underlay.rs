@@ -149,7 +149,7 @@ impl VniImage {
             vid_counter: 0,
             group: bridge_model::compile::TUNNEL_GROUP,
             mark: Mark::NONE,
-            spare: 0,
+            redirects: 0,
         }
     }
 }

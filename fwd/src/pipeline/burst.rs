@@ -9,7 +9,7 @@ use super::lookup::{LearnSender, SlowLookup, select_arp_nd};
 use super::police::Policed;
 use super::rewrite::{rewrite_burst, rewrite_burst_for_lag};
 use super::scratch::{Action, Punted, Scratch};
-use super::{decap, failover, lookup, mlag, parse};
+use super::{decap, failover, lookup, mlag, parse, port_security};
 use crate::frame::{BURST, Frame, FrameBurst, Io, Stage};
 use crate::image::{BridgePortImage, ClassEntry, Image, InterfaceImage};
 use crate::live::Lease;
@@ -65,6 +65,7 @@ impl<I: Io> Burst for BurstJob<'_, I> {
         let all = Lanes::all(count);
         let (mut class, mut requests, mut policed) = (class, Lanes::NONE, Policed::NONE);
         if image.has_burst_extras {
+            let changed = port_security::apply(kernel, image, frames, scratch, class.is_some());
             if image.has_rate_limits {
                 policed = Policed::ingress(egress, image, frames, scratch, &ingress);
             }
@@ -78,7 +79,7 @@ impl<I: Io> Burst for BurstJob<'_, I> {
             if image.has_mlag_ports && interface.has_underlay {
                 policed.limited = policed.limited | mlag::select(image, scratch, all);
             }
-            class = class.filter(|_| requests | policed.limited == Lanes::NONE);
+            class = class.filter(|_| changed | requests | policed.limited == Lanes::NONE);
         }
         let (mut ready, mut counted) = (Lanes::NONE, Lanes::NONE);
         let single = lookup::lookup_burst(kernel, io, image, interface, scratch, class, count);

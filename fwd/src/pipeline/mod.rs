@@ -20,6 +20,7 @@
 //! Beside the stages:
 //!
 //! * [`capture`]: captures and mirrors, which see a burst before stage 1 and after stage 5;
+//! * [`port_security`]: source guards, before the rate limits;
 //! * [`police`]: rate limits, before stage 3 and after stage 4;
 //! * [`mlag`]: unicast from external VTEPs into an MLAG, after stage 4;
 //! * [`failover`]: copies and samples of frames during a switchover or after a takeover;
@@ -42,6 +43,7 @@ mod mlag;
 mod parse;
 mod payloads;
 mod police;
+mod port_security;
 mod rewrite;
 mod scratch;
 mod tso;

@@ -108,7 +108,8 @@ fn police(
     is_excess.then(|| (DropReason::RateLimitEgress, origin.for_egress(to)))
 }
 
-/// Returns the local bridge port that `segment` goes to, if it fits there and its source needs no learn event.
+/// Returns the local bridge port that `segment` goes to, if it fits there, passes the source guard and needs no learn
+/// event.
 fn known_local_target<'i>(
     image: &'i Image,
     rx_interface: &InterfaceImage,
@@ -118,6 +119,11 @@ fn known_local_target<'i>(
         Admission::Forward(parsed) if !parsed.is_group() => parsed,
         _ => return None,
     };
+    if image.has_source_guards
+        && image.source_guard(&parsed.class).is_some_and(|guard| guard.check(segment).is_err())
+    {
+        return None;
+    }
     let fid = parsed.class.word.fid();
     let (src_key, dst_key) = (image.mac.hash(fid, parsed.src), image.mac.hash(fid, parsed.dst));
     let Destination::BridgePort(bridge_port) =

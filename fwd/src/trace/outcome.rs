@@ -6,6 +6,7 @@ use bridge_model::text::BitRate;
 use bridge_model::types::{BridgePortId, Fid, InterfaceId, MacAddr, PeerId, UnderlayId};
 
 use crate::counters::PortSlot;
+use crate::image::Violation;
 
 /// A frame's path through the pipeline.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,6 +56,10 @@ pub enum Step {
     },
     /// The lease of the ingress trunk has expired.
     LeaseExpired,
+    /// The source guard of the VLAN link or access port checks the frame.
+    SourceGuard(Result<(), Violation>),
+    /// The frame comes from an isolated port, of this host or another.
+    Isolated,
     /// The frame is charged to the ingress limit of its VLAN link or access port.
     RateLimit(BitRate),
     /// The source is looked up.

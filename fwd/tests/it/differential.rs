@@ -32,6 +32,11 @@ pub(crate) fn isas(seed: u64) -> Vec<Isa> {
     }
 }
 
+/// Adds rate limits, source guards and isolated ports, depending on the seed.
+pub(crate) fn with_policies(topology: Topology, seed: u64) -> Topology {
+    generate::with_port_security(generate::with_rate_limits(topology, seed), seed)
+}
+
 /// Converts an oracle outcome to the expected observation, with sorted copies.
 pub(crate) fn expected(outcome: &Outcome) -> Observed {
     let mut dropped = outcome.drops();
@@ -66,7 +71,7 @@ fn interface(random: &mut Random) -> InterfaceId {
 
 fn run_random_frames(seed: u64, isa: Isa, steps: usize) {
     let mut random = Random::new(seed);
-    let topology = generate::with_rate_limits(generate::topology(&mut random, seed), seed);
+    let topology = with_policies(generate::topology(&mut random, seed), seed);
     let view = generate::random_view(&mut random);
     let mut pair = Pair::of(topology, view, isa);
     // A whole run stays below the shortest ageing time.
@@ -75,8 +80,7 @@ fn run_random_frames(seed: u64, isa: Isa, steps: usize) {
         match random.below(100) {
             0 => pair.flush(&scope(&mut random, &pair.bench)),
             1 => {
-                let topology =
-                    generate::with_rate_limits(generate::topology(&mut random, seed), seed);
+                let topology = with_policies(generate::topology(&mut random, seed), seed);
                 pair.reconfigure(topology, generate::random_view(&mut random));
             }
             2..=20 => pair.now += Duration::from_micros(random.below(300_000) as u64),
@@ -134,7 +138,7 @@ pub(crate) fn ends_with_limited_flood(topology: &Topology, oracle: &Oracle) -> b
 /// Returns the number of full bursts of identical unicast frames.
 fn run_random_bursts(seed: u64, isa: Isa) -> usize {
     let mut random = Random::new(seed ^ 0xb0_5757);
-    let topology = generate::with_rate_limits(generate::topology(&mut random, seed), seed);
+    let topology = with_policies(generate::topology(&mut random, seed), seed);
     let view = generate::random_view(&mut random);
     let mut oracle = Oracle::new(topology.clone(), view.clone());
     let mut bench = Bench::new(topology, view, isa);

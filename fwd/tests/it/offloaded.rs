@@ -41,6 +41,7 @@ fn tso_frame_is_forwarded_like_its_first_segment() {
     for seed in 0..12 {
         let mut random = Random::new(seed);
         let topology = generate::overlay::topology(&mut random, seed);
+        let topology = generate::with_port_security(topology, seed);
         let mut bench = Bench::new(topology, generate::view(), Isa::detect());
         for _ in 0..1500 {
             let mut segment = generate::frame(&mut random);
@@ -92,5 +93,27 @@ fn tso_frame_that_cannot_be_forwarded_whole_is_returned_for_segmentation() {
         ("the trunk is mirrored", "mirrorTo: eth5", &full, true),
     ] {
         assert_eq!(forward_whole(&mut bench(keys), VM, segment, is_supported), None, "{why}");
+    }
+}
+
+#[test]
+fn tso_frame_is_no_way_around_port_security() {
+    let mut bench = bench("");
+    let mut topology = bench.topology.clone();
+    let ports = "accessPorts:
+- {name: vm, bridge: web, host: gw, interface: eth1, isolated: true, sourceGuard: 10.0.0.1}
+- {name: other, bridge: web, host: gw, interface: eth2, isolated: true}";
+    topology.access_ports = site::parse_objects("site.yaml", ports).unwrap().access_ports;
+    bench.reconfigure(topology, generate::view(), NOW);
+    bench.frame(NOW, InterfaceId(2), &segment(2, 3, &[], 100));
+    for (to, address, passes) in [(2, 1, true), (2, 9, false), (3, 1, false)] {
+        let mut segment = segment(to, 1, &[], 1500);
+        segment[14] = 0x45;
+        segment[26..30].copy_from_slice(&[10, 0, 0, address]);
+        assert_eq!(
+            forward_whole(&mut bench, VM, &segment, true).is_some(),
+            passes,
+            "{to} {address}"
+        );
     }
 }

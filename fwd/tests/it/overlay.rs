@@ -9,6 +9,7 @@ mod inner;
 mod known_unicast;
 mod mixed_bursts;
 mod outer;
+mod source_guard;
 mod standby;
 mod storms;
 mod suppression;
@@ -30,6 +31,7 @@ use oracle::generate::{self, INTERFACES, Random, end_host, name};
 use crate::bench::Bench;
 use crate::differential::{
     cases, check_burst, ends_with_limited_flood, is_uniform_unicast_burst, isas, next_frame, scope,
+    with_policies,
 };
 use crate::pair::Pair;
 use inner::ADDRESSES;
@@ -60,7 +62,7 @@ pub(crate) fn perturb(random: &mut Random, bench: &Bench) {
 
 impl Pair {
     fn new(random: &mut Random, seed: u64, isa: Isa) -> Self {
-        let topology = generate::with_rate_limits(topology(random, seed), seed);
+        let topology = with_policies(topology(random, seed), seed);
         let mut pair = Self::of(topology, generate::random_view(random), isa);
         for (number, next_hop) in (0_u64..).zip(REMOTES.iter().chain(&ROUTERS)) {
             if !random.one_in(6) {
@@ -110,7 +112,7 @@ impl Pair {
             }
             1 => {
                 view.interfaces = generate::random_view(random).interfaces;
-                let topology = generate::with_rate_limits(self::topology(random, seed), seed);
+                let topology = with_policies(self::topology(random, seed), seed);
                 self.reconfigure(topology, view);
             }
             2 => {
@@ -153,8 +155,8 @@ impl Pair {
 }
 
 /// Drop reasons with tests of their own. The oracle has no queues, buffers, LACP or blocked ports, and random frames rarely
-/// meet congestion, a stale announcement, a second copy or the fragment rate limit.
-const NOT_GENERATED: [DropReason; 16] = [
+/// meet congestion, DHCP, a stale announcement, a second copy or the fragment rate limit.
+const NOT_GENERATED: [DropReason; 17] = [
     DropReason::AnnouncementStale,
     DropReason::Duplicate,
     DropReason::BpduRateLimit,
@@ -167,6 +169,7 @@ const NOT_GENERATED: [DropReason; 16] = [
     DropReason::PuntFull,
     DropReason::RxTooLong,
     DropReason::Shutdown,
+    DropReason::SourceGuardServer,
     DropReason::TunnelCongested,
     DropReason::TxFull,
     DropReason::TxLinkDown,

@@ -24,7 +24,7 @@ const BROADCAST: u64 = 0xffff_ffff_ffff;
 /// The first of five consecutive MACs: one in each segment and one behind each peer.
 const FIRST_MAC: u64 = 0x0200_0000_0010;
 const PEERS: [&str; 3] = ["192.0.2.2", "192.0.2.3", "192.0.2.9"];
-const MARKS: [u8; 7] = [0, 1, 2, 9, 0x7f, 0x80, 0xff];
+const MARKS: [u8; 10] = [0, 1, 2, 9, 0x7d, 0x7e, 0x7f, 0x80, 0xfe, 0xff];
 
 /// Two joined VLANs: 10 on an MLAG shared with h2, and 20 on a trunk of h3.
 const SITE: &str = "
@@ -82,7 +82,9 @@ fn redirected(site: &str, isa: Isa) -> Vec<(usize, u8, u64)> {
             let is_elsewhere =
                 |step: &Step| matches!(step, Step::Source { learning: Learning::Redirected, .. });
             let is_taken = steps.iter().any(|step| matches!(step, Step::Classified { .. }));
-            let was_redirected = is_taken && peer < 2 && Mark(mark).is_redirected();
+            let is_marked = Mark(mark).is_redirected()
+                || Mark(mark) == Mark::ISOLATED_REDIRECTED && site.contains("isolated");
+            let was_redirected = is_taken && peer < 2 && is_marked;
             assert_eq!(steps.iter().any(is_elsewhere), was_redirected, "{mark} {steps:?}");
             if is_redirected {
                 redirected.push((peer, mark, to - FIRST_MAC));
@@ -114,4 +116,11 @@ fn external_vtep_frames_are_not_redirected_to_a_plain_trunk() {
     };
     // Try both orders of trunk names. In one, h2's trunk is elected DF; in the other, the segment has no forwarder.
     assert_eq!([plain("s", "t"), plain("t", "s")].concat(), [(1, 0, 0)]);
+}
+
+#[test]
+fn f13_frames_of_isolated_ports_are_redirected_once() {
+    let mut found = redirected(&SITE.replace("eth2}", "eth2, isolated: true}"), Isa::detect());
+    found.retain(|(peer, ..)| *peer < 2);
+    assert_eq!(found, [(1, 0, 0), (1, Mark::ISOLATED.0, 0)]);
 }

@@ -15,4 +15,5 @@ mod overlay;
 mod port_modes;
 mod rate_limits;
 mod reserved;
+mod source_guard;
 mod world;

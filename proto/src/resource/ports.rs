@@ -14,7 +14,7 @@ use bridge_model::types::{MacAddr, Name, Tpid, VlanId};
 
 use super::mac_policy::PolicyFields;
 use super::mirror::mirror;
-use super::{admin, admin_state, ranges, rate_limit, raw, text};
+use super::{admin, admin_state, ranges, rate_limit, raw, source_guard, text};
 use crate::failure::BadField;
 use crate::field::{bad, mac, name, optional_name, optional_vid, vid};
 use crate::v1;
@@ -132,6 +132,8 @@ impl From<&AccessPort> for v1::AccessPort {
             static_macs_only: policy.static_macs_only,
             storm_control: storm_control(port.storm_control),
             rate_limit: rate_limit::write(port.rate_limit),
+            source_guard: port.source_guard.as_ref().map(source_guard::write),
+            isolated: port.isolated.then_some(true),
             bpdu_guard: port.bpdu_guard,
             loop_probes: (!port.loop_probes).then_some(false),
             mirror_to: text(port.mirror.to.as_ref()),
@@ -370,6 +372,8 @@ pub fn access_port(path: &str, id: Name, port: &v1::AccessPort) -> Read<AccessPo
         mac_limit: mac_limit(&at("mac_limit"), port.mac_limit.as_ref())?,
         storm_control,
         rate_limit: rate_limit::read(path, port.rate_limit)?,
+        source_guard: source_guard::read(path, port.source_guard.as_ref())?,
+        isolated: port.isolated.unwrap_or_default(),
         bpdu_guard: port.bpdu_guard,
         loop_probes: port.loop_probes.unwrap_or(true),
         mirror: mirror(path, &port.mirror_to, port.mirror_direction)?,

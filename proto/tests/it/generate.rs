@@ -14,8 +14,9 @@ use bridge_model::topology::{
     AccessPort, AdminState, Ageing, Attachment, BfdTimers, Binding, Bridge, ControlPlane,
     Direction, Failover, Fragmentation, GatewayBridge, Host, IpFamily, LacpOptions, Lag,
     LinkAttachment, LinkKey, MacPolicy, Mirror, NativeEgress, RateLimit, RedundancyMode,
-    ReservedPolicy, Route, Seed, SendsTo, StaticKey, StaticMac, StormControl, Topology, TrunkPort,
-    Tunnel, TunnelDscp, TunnelKind, TunnelZone, UdpChecksum, UnderlayLink, VlanLink, VlanSet, Vtep,
+    ReservedPolicy, Route, Seed, SendsTo, SourceGuard, StaticKey, StaticMac, StormControl,
+    Topology, TrunkPort, Tunnel, TunnelDscp, TunnelKind, TunnelZone, UdpChecksum, UnderlayLink,
+    VlanLink, VlanSet, Vtep,
 };
 use bridge_model::types::{IndividualMac, MacAddr, Name, Tpid, VlanId, Vni};
 use proptest::collection::{btree_map, btree_set, vec};
@@ -239,20 +240,35 @@ fn rate_limit() -> BoxedStrategy<RateLimit> {
         .boxed()
 }
 
+fn source_guard() -> BoxedStrategy<Option<SourceGuard>> {
+    let items =
+        proptest::sample::subsequence(vec!["10.0.0.5", "10.1.0.0/16", "fd00::5", "any"], 0..4);
+    let guard =
+        (items, any::<[bool; 2]>()).prop_map(|(items, [dhcp_server, router_advertisements])| {
+            let addresses =
+                items.into_iter().flat_map(|item| SourceGuard::parse_item(item).unwrap());
+            SourceGuard { addresses: addresses.collect(), dhcp_server, router_advertisements }
+        });
+    option::weighted(0.2, guard).boxed()
+}
+
 fn vlan_link() -> impl Strategy<Value = VlanLink> {
-    (name(), vid(), option::of(vid()), name(), any::<bool>(), rate_limit()).prop_map(
-        |(gateway_bridge, vid, inner_vid, bridge, join, rate_limit)| VlanLink {
-            key: LinkKey { gateway_bridge, vid, inner_vid },
-            bridge,
-            join,
-            rate_limit,
-        },
-    )
+    (name(), vid(), option::of(vid()), name(), any::<bool>(), rate_limit(), source_guard())
+        .prop_map(|(gateway_bridge, vid, inner_vid, bridge, join, rate_limit, source_guard)| {
+            VlanLink {
+                key: LinkKey { gateway_bridge, vid, inner_vid },
+                bridge,
+                join,
+                rate_limit,
+                source_guard,
+            }
+        })
 }
 
 fn access_port() -> impl Strategy<Value = AccessPort> {
     let limits = ((mac_limit(), mac_policy()), storm_limits(), any::<[bool; 2]>());
-    (name(), name(), option::of(binding()), admin(), limits, mirror(), rate_limit()).prop_map(
+    let policy = (rate_limit(), source_guard(), proptest::bool::weighted(0.2));
+    (name(), name(), option::of(binding()), admin(), limits, mirror(), policy).prop_map(
         |(
             name,
             bridge,
@@ -260,7 +276,7 @@ fn access_port() -> impl Strategy<Value = AccessPort> {
             admin,
             ((mac_limit, mac_policy), port, [bpdu_guard, loop_probes]),
             mirror,
-            rate_limit,
+            (rate_limit, source_guard, isolated),
         )| AccessPort {
             name,
             bridge,
@@ -270,6 +286,8 @@ fn access_port() -> impl Strategy<Value = AccessPort> {
             mac_policy,
             storm_control: StormControl { port, per_vlan: StormLimits::default() },
             rate_limit,
+            source_guard,
+            isolated,
             bpdu_guard,
             loop_probes,
             mirror,

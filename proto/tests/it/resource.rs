@@ -379,6 +379,17 @@ fn each_bad_field_of_a_link_an_access_port_or_a_gateway_bridge_is_named_with_its
     link(|x| x.gateway_bridge.clear(), "gateway_bridge");
     link(|x| x.rate_limit.get_or_insert_default().ingress = Some(0), "rate_limit.ingress");
     access(|x| x.rate_limit.get_or_insert_default().egress = Some(u64::MAX), "rate_limit.egress");
+    link(
+        |x| x.source_guard.get_or_insert_default().addresses = vec!["10.0.0.5/24".into()],
+        "source_guard.addresses",
+    );
+    access(
+        |x| {
+            let addresses = (0..=256).map(|last| format!("fd00::{last}"));
+            x.source_guard.get_or_insert_default().addresses = addresses.collect();
+        },
+        "source_guard.addresses",
+    );
     access(|x| x.bridge.clear(), "bridge");
     access(|x| x.interface = "a/b".into(), "interface");
     let per_vlan = |x: &mut v1::AccessPort| {

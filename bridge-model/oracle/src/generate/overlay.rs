@@ -80,7 +80,8 @@ pub fn topology(random: &mut Random, seed: u64) -> Topology {
 /// Returns the site of a seed for tests that forward no frames. It also varies what a comparison of frames keeps fixed.
 pub fn any_site(seed: u64) -> Topology {
     let random = &mut Random::new(seed);
-    let mut site = generate::with_rate_limits(topology(random, seed), seed);
+    let site = generate::with_rate_limits(topology(random, seed), seed);
+    let mut site = generate::with_port_security(site, seed);
     site.bridges.update_all(|bridge| {
         bridge.ageing = Ageing::from_secs(10 + random.below(50) as u64).unwrap();
     });

@@ -51,6 +51,9 @@ pub enum BridgePortRoute {
 /// [`BridgePort::redirect`].
 pub const TUNNEL_GROUP: u16 = u16::MAX;
 
+/// The [`BridgePort::split_horizon`] group of isolated access ports (rule F13).
+pub const ISOLATED_GROUP: u16 = 0xff7e;
+
 /// The tags pushed on egress, after the tags used for classification were removed.
 ///
 /// PCP and DEI come from the ingress outer tag, including a priority tag, and are otherwise 0. Both tags of

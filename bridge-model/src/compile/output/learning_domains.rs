@@ -5,11 +5,12 @@ use std::time::Duration;
 use super::bridge_ports::BridgePort;
 use super::standby::Standby;
 use super::underlay::FloodGroup;
-use crate::topology::{MacLimit, ObjectRef, RateLimit};
+use crate::topology::{MacLimit, ObjectRef, RateLimit, SourceGuard};
 use crate::types::{BridgePortId, Name};
 
 /// A learning domain.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct FidTable {
     /// The owning bridge, or the gateway bridge for a transit VLAN. `None` for an unused fid.
     pub owner: Option<Name>,
@@ -46,6 +47,11 @@ pub struct FidTable {
     /// The bridge ports on MLAGs, if an external VTEP of the bridge floods unicast by sending each host a copy that
     /// looks like known unicast. Each has the tunnel to its DF, if that is another host.
     pub mlag_ports: Vec<(BridgePortId, Option<BridgePortId>)>,
+    /// The bridge ports that have a source guard. It applies to frames that do not arrive by a tunnel, so a [`Standby`]
+    /// entry needs none of its own.
+    pub source_guards: Vec<(BridgePortId, SourceGuard)>,
+    /// Whether the bridge has an isolated port on any host, which gives two marks their meaning.
+    pub has_isolation: bool,
 }
 
 /// The rate limit of a bridge port. It applies to frames that arrive or leave by a local port and not by a tunnel, so a

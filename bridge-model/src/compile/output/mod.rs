@@ -14,7 +14,9 @@ mod switchover;
 mod tables;
 mod underlay;
 
-pub use bridge_ports::{BridgePort, BridgePortRoute, PushTags, Redirect, TUNNEL_GROUP};
+pub use bridge_ports::{
+    BridgePort, BridgePortRoute, ISOLATED_GROUP, PushTags, Redirect, TUNNEL_GROUP,
+};
 pub use compiled::{Compiled, StaticMacs};
 pub use error::CompileError;
 pub use interfaces::{Class, InterfaceTable, TaggedClasses, TransitClasses, VidClasses};

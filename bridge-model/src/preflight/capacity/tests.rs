@@ -59,6 +59,17 @@ fn bridge_with_vni_is_limited_to_126_vlan_links() {
     assert_eq!(check(&Topology::default(), &linked(200, local)), Ok(()));
     assert_eq!(check(&linked(200, local), &linked(200, spanning)), excess(200));
     assert_eq!(check(&linked(200, spanning), &linked(199, spanning)), Ok(()));
+
+    let isolating = |count| {
+        let mut site = linked(count, spanning);
+        let port = AccessPort { isolated: true, ..AccessPort::new(name("p"), name("web"), None) };
+        site.access_ports.insert(name("p"), port);
+        site
+    };
+    let excess = Err(Excess::LinksWithIsolation { bridge: name("web"), count: 125 });
+    assert_eq!(check(&linked(124, spanning), &isolating(124)), Ok(()));
+    assert_eq!(check(&linked(125, spanning), &isolating(125)), excess);
+    assert_eq!(check(&isolating(124), &isolating(125)), excess);
 }
 
 #[test]

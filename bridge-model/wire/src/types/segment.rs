@@ -13,6 +13,8 @@ impl SegmentId {
     pub const NONE: Self = Self(0);
     /// The largest segment ID that fits in a tunnel mark. The next value, 0x7f, denotes a redirected frame.
     pub const MAX: Self = Self(0x7e);
+    /// The largest segment ID in a bridge with isolated ports, whose frames take the two above it.
+    pub const MAX_WITH_ISOLATION: Self = Self(0x7c);
 }
 
 impl fmt::Display for SegmentId {

@@ -186,13 +186,13 @@ fn describe_output_round_trips_through_set() {
         (
             "vlanLinks",
             "gatewayBridge: gw, vid: 10, innerVid: 7, bridge: web",
-            "join: true, rateLimit: 2.5G",
+            "join: true, rateLimit: 2.5G, sourceGuard: any",
         ),
         (
             "accessPorts",
             "name: p, bridge: web",
             "host: h, interface: vm1, learning: false, floodUnknownUnicast: false, staticMacsOnly: true, \
-             rateLimit: {egress: 1544k}",
+             rateLimit: {egress: 1544k}, isolated: true, sourceGuard: {addresses: [10.0.0.5], dhcpServer: true}",
         ),
         ("staticMacs", "bridge: web, mac: 52-54-00-00-00-01, port: t", "vid: 10, innerVid: 7"),
         (

@@ -15,16 +15,23 @@ use crate::image::{BridgePortImage, ClassEntry, Image};
 use crate::mac::Scalar;
 use crate::pipeline::parse::Parsed;
 
-/// Returns the tunnel that a frame is redirected to instead of being dropped for `reason`.
+/// Returns the tunnel that a frame is redirected to instead of being dropped for `reason`, and its mark there.
 pub(crate) fn redirect_target<'i>(
     image: &'i Image,
     reason: DropReason,
     parsed: &Parsed,
-) -> Option<&'i BridgePortImage> {
+) -> Option<(&'i BridgePortImage, Mark)> {
     let class = &parsed.class;
-    if reason != DropReason::SplitHorizon || class.mark != Mark::NONE {
+    if reason != DropReason::SplitHorizon {
         return None;
     }
+    let mark = match class.mark {
+        Mark::NONE => Mark::REDIRECTED,
+        Mark::ISOLATED if class.redirects == 0 && image.fid(class.word.fid()).has_isolation => {
+            Mark::ISOLATED_REDIRECTED
+        }
+        _ => return None,
+    };
     let from = image.bridge_port(class.bridge_ports, class.word.bridge_port())?;
     let hit = image.mac.find(Scalar, image.mac.hash(class.word.fid(), parsed.dst))?;
     let to = image.bridge_port(class.bridge_ports, hit.bridge_port())?;
@@ -35,7 +42,7 @@ pub(crate) fn redirect_target<'i>(
         Redirect::FromHosts => sender.is_host(),
         Redirect::FromAll => true,
     };
-    (is_allowed && to.as_tunnel() != from.as_tunnel()).then_some(to)
+    (is_allowed && to.as_tunnel() != from.as_tunnel()).then_some((to, mark))
 }
 
 fn is_sibling(image: &Image, bridge_port: &BridgePortImage) -> bool {
@@ -60,7 +67,7 @@ pub(crate) fn siblings<'i>(
 impl Parsed {
     /// Whether another host redirected the frame, so that its source must not be learned.
     pub(crate) fn is_redirected(&self) -> bool {
-        self.class.mark.is_redirected() && !self.is_tentative()
+        self.class.mark.is_redirected() && !self.is_tentative() || self.class.redirects != 0
     }
 
     /// Whether the frame is a [tentative](Mark::TENTATIVE) announcement.
@@ -113,8 +120,8 @@ impl<F: Frame> Egress<F> {
         parsed: &Parsed,
     ) {
         let rx_meta = parsed.rx_meta;
-        if let Some(to) = redirect_target(image, reason, parsed) {
-            let class = &ClassEntry { mark: Mark::REDIRECTED, ..parsed.class };
+        if let Some((to, mark)) = redirect_target(image, reason, parsed) {
+            let class = &ClassEntry { mark, ..parsed.class };
             let out = Outgoing {
                 image,
                 rx_meta,

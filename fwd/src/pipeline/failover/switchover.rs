@@ -4,6 +4,7 @@
 //! This code runs only on the drop and flood paths, and only during a switchover.
 
 use bridge_model::catalog::reason::DropReason;
+use bridge_model::compile::ISOLATED_GROUP;
 use bridge_model::types::{BridgePortRef, InterfaceId};
 use wire::tunnel::Mark;
 
@@ -101,7 +102,10 @@ impl<F: Frame> Worker<F> {
             bytes.iter().fold(0, |address, byte| address << 8 | u64::from(*byte))
         };
         let (word, bridge_ports) = (ClassWord::forward(fid, from), image.fid(fid).bridge_ports);
-        let class = ClassEntry { bridge_ports, mark, ..ClassEntry::without_domain(word) };
+        let is_isolated =
+            image.bridge_port(bridge_ports, from).is_some_and(BridgePortImage::is_isolated);
+        let group = if is_isolated { ISOLATED_GROUP } else { 0 };
+        let class = ClassEntry { bridge_ports, group, mark, ..ClassEntry::without_domain(word) };
         let rx_meta = RxMeta::new(frame.pkt_len(), 0, 0, false);
         let parsed = Parsed { dst: address(0), src: address(6), class, rx_meta };
         let port = image
@@ -110,8 +114,13 @@ impl<F: Frame> Worker<F> {
         let ingress = Ingress { interface: NO_INTERFACE, ports: [port; 2], now: self.now };
         let origin = Origin { interface: NO_INTERFACE, port, now: self.now };
         let (src_key, dst_key) = (image.mac.hash(fid, parsed.src), image.mac.hash(fid, parsed.dst));
-        // Enforce the static-only policy here, because the frame was copied on a standby trunk before its source was
-        // checked. Any entry on a static-only bridge port is static.
+        // The frame was copied on a standby trunk, before its source was checked.
+        if let Some(Err(violation)) =
+            image.source_guard(&class).map(|guard| guard.check(frame.bytes()))
+        {
+            return self.egress.drop(io, frame, violation.reason(), origin);
+        }
+        // Any entry on a static-only bridge port is static.
         if image.policy(bridge_ports, from).static_macs_only
             && image.mac.find(Scalar, src_key).is_none_or(|hit| hit.bridge_port() != from)
         {

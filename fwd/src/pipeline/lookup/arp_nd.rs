@@ -6,6 +6,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use bridge_model::catalog::reason::PuntReason;
+use bridge_model::compile::ISOLATED_GROUP;
 use bridge_model::suppression::Handling;
 use bridge_model::types::{BridgePortRef, MacAddr};
 use wire::checksum::Sum;
@@ -139,7 +140,9 @@ pub(crate) fn lookup_request<'i, K: Kernel>(
     let is_elsewhere = image.is_usable(bridge_port)
         && hit.bridge_port() != parsed.class.word.bridge_port()
         && !bridge_port.violates_split_horizon(&parsed.class);
-    (is_elsewhere && owner != parsed.src).then_some((request, found))
+    // Only the owner's host knows whether its port is isolated too.
+    let may_be_isolated = parsed.class.group == ISOLATED_GROUP && !bridge_port.is_local();
+    (is_elsewhere && !may_be_isolated && owner != parsed.src).then_some((request, found))
 }
 
 impl NeighborRequest {

@@ -68,7 +68,11 @@ pub(super) fn check_destination(
         return Destination::Drop(DropReason::Hairpin);
     }
     if bridge_port.violates_split_horizon(class) {
-        return Destination::Drop(DropReason::SplitHorizon);
+        return Destination::Drop(if bridge_port.is_isolated() {
+            DropReason::PortIsolated
+        } else {
+            DropReason::SplitHorizon
+        });
     }
     Destination::BridgePort(index)
 }

@@ -278,9 +278,13 @@ fn broken_v4(random: &mut Random, packet: &mut Vec<u8>) {
 fn vxlan(random: &mut Random, addr: &Addressing, port: u16, inner: &[u8]) -> Vec<u8> {
     let [_, a, b, c] = addr.vni.to_be_bytes();
     let first = random.pick(&[8, 8, 8, 8, 8, 8, 8, 0xff, 0xf7, 0]);
-    // From a host, the reserved byte is the mark: random, a segment, or redirected.
+    // From a host, the reserved byte is the mark: random, a segment, redirected or isolated.
     let any = random.word() as u8;
-    let reserved = if random.one_in(3) { random.pick(&[any, any, 1, 0x7f]) } else { 0 };
+    let reserved = if random.one_in(3) {
+        random.pick(&[any, any, 1, 0x7f, 0x7d, 0x7e | any & 0x80, 1, 0x7f])
+    } else {
+        0
+    };
     let mut payload = vec![first, reserved, 0, reserved, a, b, c, reserved];
     payload.extend(inner);
     datagram(random, addr, port, &payload)

@@ -225,7 +225,7 @@ fn trace_predicts_the_pipeline_on_generated_sites() {
     let mut coverage = BTreeSet::new();
     for seed in 0..cases() {
         let mut random = Random::new(0x7ace_0b0e ^ seed);
-        let topology = super::topology(&mut random, seed);
+        let topology = generate::with_port_security(super::topology(&mut random, seed), seed);
         compare_traces(
             &mut bench(topology, generate::random_view(&mut random)),
             seed,

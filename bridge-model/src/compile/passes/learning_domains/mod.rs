@@ -3,7 +3,7 @@
 mod mac_policies;
 mod mlag_ports;
 mod planned_port;
-mod rate_limits;
+mod port_object;
 mod standby;
 mod vnis;
 
@@ -11,10 +11,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use self::mac_policies::Policies;
 use self::planned_port::{Egress, PlannedPort, push_tags};
+use self::port_object::PortObject;
 use super::flood_groups;
 use crate::compile::numbering::{BridgePortKey, Domain, Numbering, trunk_port_key};
 use crate::compile::output::{
-    BridgePort, BridgePortRoute, CompileError, FidTable, PushTags, Redirect, TUNNEL_GROUP, Tables,
+    BridgePort, BridgePortRoute, CompileError, FidTable, ISOLATED_GROUP, PushTags, Redirect,
+    TUNNEL_GROUP, Tables,
 };
 use crate::compile::resolve::{Lease, Local, LocalPeer, bridge_domain};
 use crate::topology::{Ageing, Bridge, LinkKey, MacPolicy, RedundancyMode, VlanSet};
@@ -63,8 +65,11 @@ impl Plan {
                 let (interface, push) = (access.interface, PushTags::None);
                 let egress = Egress::Port { interface, vid: None, push };
                 let port = &access.port.name;
-                bridge_ports
-                    .insert(BridgePortKey::Access(port.clone()), PlannedPort::new(egress, port));
+                let mut planned = PlannedPort::new(egress, port);
+                if access.port.isolated {
+                    planned.split_horizon = ISOLATED_GROUP;
+                }
+                bridge_ports.insert(BridgePortKey::Access(port.clone()), planned);
             }
         }
     }
@@ -258,6 +263,7 @@ fn fid_table(
     };
     let mut bridge_ports = vec![unused];
     let (mut flood, mut standby, mut rate_limits) = (Vec::new(), Vec::new(), Vec::new());
+    let mut source_guards = Vec::new();
     let mut tunnel_mtu: Option<u16> = None;
     for (port_key, planned) in planned {
         let number = numbering.bridge_port_id(domain, port_key);
@@ -273,8 +279,9 @@ fn fid_table(
             tunnel_mtu = tunnel_mtu.into_iter().chain(mtu).min();
         }
         standby.extend(planned.standby(bridge_port, numbering));
-        if bridge.is_some() {
-            rate_limits.extend(rate_limits::table(local.topology, port_key, bridge_port));
+        if let Some(object) = bridge.and_then(|_| PortObject::of(local.topology, port_key)) {
+            rate_limits.extend(object.rate_limit(bridge_port));
+            source_guards.extend(object.source_guard().map(|guard| (bridge_port, guard)));
         }
         if planned.is_flooded_to {
             flood.push(bridge_port);
@@ -296,5 +303,7 @@ fn fid_table(
         mlag_ports: bridge
             .map(|bridge| mlag_ports::of(local, numbering, domain, bridge))
             .unwrap_or_default(),
+        source_guards,
+        has_isolation: bridge.is_some_and(|bridge| local.index.has_isolated_ports(&bridge.name)),
     }
 }

@@ -15,6 +15,7 @@ use super::{OBJECTS_MAX, too_many_objects, unknown};
 
 const TRUNK: &str = "sluice.v1.Trunk";
 const RATE_LIMIT: &str = "sluice.v1.RateLimit";
+const SOURCE_GUARD: &str = "sluice.v1.SourceGuard";
 const STORM_CONTROL: &str = "sluice.v1.StormControl";
 const STORM_RATE: &str = "sluice.v1.StormRate";
 
@@ -156,8 +157,11 @@ fn bit_rates(limit: &mut Map<String, Value>, path: &str) -> Result<(), BadField>
     Ok(())
 }
 
-/// Expands a scalar shorthand to the message that it stands for.
+/// Expands a shorthand to the message that it stands for.
 fn shorthand(message: &str, value: &Value) -> Option<Value> {
+    if message == SOURCE_GUARD && !value.is_object() {
+        return Some(json!({ "addresses": value }));
+    }
     let text = text_of(value)?;
     let unlimited = || json!({ "unlimited": true });
     match message {

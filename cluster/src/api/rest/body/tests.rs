@@ -45,6 +45,11 @@ fn site_file_notation_parses_like_proto3_json() {
             json!({ "rateLimit": { "ingress": "64000", "egress": 64_000 } }),
         ),
         (
+            "vlanLink",
+            json!({ "sourceGuard": "10.0.0.5" }),
+            json!({ "sourceGuard": { "addresses": ["10.0.0.5"] } }),
+        ),
+        (
             "accessPort",
             json!({ "rateLimit": { "ingress": "2.5G", "egress": "unlimited" } }),
             json!({ "rateLimit": { "ingress": "2500000000" } }),

@@ -10,7 +10,7 @@ use bridge_model::topology::{
 use bridge_model::types::{Name, Tpid, VlanId};
 use failover::coverage::VlanState;
 use fwd::counters::PortSlot;
-use fwd::trace::{Route, Step};
+use fwd::trace::{Route, Step, Violation};
 use wire::ethernet::{HEADER_LEN, MAX_TAGS};
 use wire::inner::InnerIp;
 
@@ -49,6 +49,9 @@ pub(super) fn explain(context: &TraceContext<'_>, loss: &Loss) -> Cause {
         DropReason::StaticMacViolation => with_remedy(static_mac_violation(context, loss)),
         DropReason::SourceNotStatic => not_static(context, loss),
         DropReason::Hairpin | DropReason::SplitHorizon => with_remedy(hairpin(context, loss)),
+        DropReason::SourceGuardAddress
+        | DropReason::SourceGuardServer
+        | DropReason::SourceGuardHeader => source_guard(context, loss),
         DropReason::NoDestination => no_destination(context),
         DropReason::MtuExceeded => too_long(context, loss),
         DropReason::TxLinkDown => no_lag_member(context, loss),
@@ -64,6 +67,37 @@ pub(super) fn explain(context: &TraceContext<'_>, loss: &Loss) -> Cause {
         why: reason.meaning().to_owned(),
         fix: reason.remedy().to_owned(),
     })
+}
+
+/// Completes a sentence that begins with "the source guard".
+pub(super) fn objection(violation: Violation) -> String {
+    match violation {
+        Violation::Address(address) => format!("does not list {address}"),
+        Violation::DhcpServer => "allows no DHCP server".to_owned(),
+        Violation::RouterAdvertisement => "allows no router advertisement or redirect".to_owned(),
+        Violation::Unreadable => "cannot read the headers to their end".to_owned(),
+    }
+}
+
+fn source_guard(context: &TraceContext<'_>, loss: &Loss) -> Option<Cause> {
+    let Step::SourceGuard(Err(violation)) = *context.trace.steps.last()? else { return None };
+    let object = match context.trunk(loss.port) {
+        Some(trunk) => format!("vlanLinks/{}", link_key(context, trunk)?),
+        None => context.port(loss.port),
+    };
+    let fix = match violation {
+        Violation::Address(_) => {
+            "If the address belongs there, add it to `sourceGuard.addresses`.".to_owned()
+        }
+        Violation::DhcpServer => {
+            format!("Allow it with `sluice set {object} sourceGuard.dhcpServer=true`.")
+        }
+        Violation::RouterAdvertisement => {
+            format!("Allow it with `sluice set {object} sourceGuard.routerAdvertisements=true`.")
+        }
+        Violation::Unreadable => loss.reason.remedy().to_owned(),
+    };
+    Some(Cause { why: format!("The source guard of {object} {}.", objection(violation)), fix })
 }
 
 /// The VLAN that the frame is in on `trunk`.

@@ -8,7 +8,7 @@ use bridge_model::text::BitRate;
 use bridge_model::topology::{Kind, LinkKey};
 use bridge_model::types::{Fid, MacAddr};
 use fwd::counters::{PortSlot, Snapshot};
-use fwd::trace::{Copy, Entry, Learning, Route, Step, Verdict};
+use fwd::trace::{Copy, Entry, Learning, Route, Step, Verdict, Violation};
 use proto::v1;
 use proto::v1::frame_trace::Verdict as Ending;
 use proto::v1::trace_copy::Kind as CopyKind;
@@ -136,6 +136,8 @@ fn stage(context: &TraceContext<'_>, step: &Step) -> v1::TraceStep {
         }
         Step::Classified { fid, popped, .. } => line("classify", class(context, *fid, *popped)),
         Step::LeaseExpired => line("lease", "this host's lease for the trunk has expired"),
+        Step::SourceGuard(checked) => line("guard", source_guard(*checked)),
+        Step::Isolated => line("guard", "from an isolated port: other isolated ports are left out"),
         Step::RateLimit(limit) => line(
             "limit",
             rate_limit(context, *limit, context.trace.port, DropReason::RateLimitIngress),
@@ -200,6 +202,13 @@ fn class(context: &TraceContext<'_>, fid: Fid, popped: usize) -> String {
         _ = write!(text, "; pop {}", tags(context.inner(), popped));
     }
     text
+}
+
+fn source_guard(checked: Result<(), Violation>) -> String {
+    match checked {
+        Ok(()) => "the source guard lets it pass".to_owned(),
+        Err(violation) => format!("the source guard {}", cause::objection(violation)),
+    }
 }
 
 fn format_entry(context: &TraceContext<'_>, entry: Entry) -> String {

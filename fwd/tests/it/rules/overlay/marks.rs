@@ -33,7 +33,7 @@ fn site(here: &str, there: &str) -> World {
 }
 
 /// A tunnelled frame from a host, with a segment mark.
-fn marked(from: &str, segment: u8, inner: &Frame) -> Frame {
+pub(crate) fn marked(from: &str, segment: u8, inner: &Frame) -> Frame {
     let mut frame = vxlan(from, 5001, inner);
     // The mark is the last byte of the VXLAN header, after the Ethernet (14 bytes), IPv4 (20) and UDP (8) headers.
     frame.bytes[14 + 20 + 8 + 7] = segment;
