@@ -9,6 +9,7 @@ pub mod ablation;
 mod buffer;
 pub mod change;
 pub mod flood;
+pub(crate) mod guard;
 pub mod hostile;
 pub mod learning;
 mod rig;

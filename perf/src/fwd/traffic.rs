@@ -158,7 +158,7 @@ const SINGLE_HOST: u32 = u32::MAX;
 pub(super) struct Traffic {
     pub(super) sink: Sink,
     /// Frames that are received but not yet forwarded.
-    waiting: Vec<FrameBurst<PoolFrame>>,
+    pub(super) waiting: Vec<FrameBurst<PoolFrame>>,
     /// The end host numbers in sending order. The same numbers are used behind the trunk and behind the access port.
     pub(super) order: Arc<[u32]>,
     pub(super) next: usize,

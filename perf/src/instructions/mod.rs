@@ -15,6 +15,7 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use ::fwd::mac::Isa;
+use bridge_model::topology::IpFamily;
 use clap::ValueEnum;
 
 use crate::fwd::flood::{self, Target};
@@ -36,6 +37,16 @@ pub enum Scene {
     VlanTrain,
     /// Access port to a trunk on an aggregation: the flow is hashed, and the tag goes on.
     VlanLag,
+    /// As vlan-push, through a source guard with one IPv4 address.
+    #[value(name = "guard-1")]
+    Guard1,
+    /// The same with 100 addresses, which all send.
+    #[value(name = "guard-100")]
+    Guard100,
+    /// The same over IPv6.
+    GuardV6,
+    /// As vlan-pop, through a VLAN link's source guard with 100 IPv4 addresses.
+    GuardLink,
     /// A VLAN into a VXLAN tunnel over IPv4.
     VxlanEncap,
     /// Out of the tunnel into the VLAN.
@@ -86,6 +97,8 @@ impl Scene {
         };
         let vxlan = |setup, operation| tunnel::count(setup, operation, isa, BURSTS);
         let flood = |target| flood::count(target, COPIES, isa, BURSTS / usize::from(COPIES));
+        let guard =
+            |direction, family, count| fwd::guard::count(direction, family, count, isa, BURSTS);
         match self {
             Self::VlanPop => vlan(Direction::TrunkToAccess, fwd::COUNTED_MACS),
             Self::VlanPush => vlan(Direction::AccessToTrunk, fwd::COUNTED_MACS),
@@ -94,6 +107,10 @@ impl Scene {
                 let scene = fwd::Scene::with_lag(fwd::COUNTED_MACS, isa)?;
                 fwd::count(scene, Direction::AccessToTrunk, BURSTS)
             }
+            Self::Guard1 => guard(Direction::AccessToTrunk, IpFamily::V4, 1),
+            Self::Guard100 => guard(Direction::AccessToTrunk, IpFamily::V4, 100),
+            Self::GuardV6 => guard(Direction::AccessToTrunk, IpFamily::V6, 100),
+            Self::GuardLink => guard(Direction::TrunkToAccess, IpFamily::V4, 100),
             Self::VxlanEncap => vxlan(Setup::ONE_PEER, Operation::Encapsulate),
             Self::VxlanDecap => vxlan(Setup::ONE_PEER, Operation::Decapsulate),
             Self::PeersEncap => vxlan(Setup::PEERS, Operation::Encapsulate),

@@ -86,3 +86,14 @@ fn every_benchmark_scenario_sends_the_expected_number_of_frames() {
         assert_eq!(scene.run(Isa::detect()).unwrap(), frames, "{}", scene.name());
     }
 }
+
+#[test]
+fn budget_of_a_guarded_port_is_within_15_percent_of_an_unguarded_one() {
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("instructions.toml");
+    let budget = Budget::read(&file).unwrap();
+    for kernel in ["scalar", "avx2"] {
+        let of = |scene: Scene| budget.get(kernel, &scene.name()).unwrap();
+        let guarded = of(Scene::Guard1).max(of(Scene::Guard100));
+        assert!(guarded <= 1.15 * of(Scene::VlanPush), "{kernel}");
+    }
+}
