@@ -255,6 +255,14 @@ impl<'a> DfRoles<'a> {
         self.is_closed(gateway, vid) || self.adopter(gateway, vid).is_some()
     }
 
+    /// The host that forwards `vid` by the forwarder table or, if that has no row, the other host that is likeliest to
+    /// hold the lease.
+    pub(crate) fn forwarder(&self, gateway: &Name, vid: VlanId) -> Option<&'a Name> {
+        let row = self.rows(gateway, &[vid].into_iter().collect()).pop();
+        let holder = || self.granted.get(gateway)?.forwarders(vid).find(|host| *host != self.here);
+        row.map(|row| row.forwarder).or_else(holder)
+    }
+
     /// This host's role in the switchover of a VID, if any.
     pub(crate) fn switchover_role(&self, gateway: &Name, vid: VlanId) -> Option<SwitchoverRole> {
         self.granted.get(gateway).filter(|_| !self.is_overruled(gateway, vid))?.role(vid, self.here)
