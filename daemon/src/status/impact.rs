@@ -16,7 +16,7 @@ use crate::state::{SiteView, peers};
 pub(super) struct Impact<'a> {
     pub(super) site: &'a SiteView,
     pub(super) coverage: &'a Coverage,
-    /// The members that have lost all their tunnels while this host has not.
+    /// The members that are silent, or have lost all their tunnels while this host has not.
     pub(super) isolated: &'a [Name],
 }
 

@@ -110,7 +110,8 @@ fn collect(shared: &Shared, site: &SiteView, now: Duration, scope: Scope) -> Vec
     list.extend(observed.reuse.iter().cloned());
     overload(&observed, &mut list);
     let left_out = lags::all_left_out(shared, site);
-    let (coverage, isolated) = (&observed.coverage.clone(), &observed.cluster.isolated.clone());
+    let coverage = &observed.coverage.clone();
+    let isolated = &[&observed.cluster.isolated[..], &observed.cluster.silent].concat();
     causes::fold(
         &mut list,
         Facts { site, coverage, cluster: &observed.cluster, left_out: &left_out },
