@@ -355,8 +355,7 @@ fn assemble(
         notes: compiled.notes,
         published: clock.now(),
     });
-    let learning = Learning::new(learner);
-    let shared = Arc::new(Shared::new((clock, facts), site, learning, spawned.views));
+    let shared = Arc::new(Shared::new((clock, facts), site, Learning::new(learner), spawned.views));
     shared.interfaces.replace(interfaces.table.clone());
     shared.observed.lock().file = loaded.file;
 
@@ -364,14 +363,8 @@ fn assemble(
     let learn = mac_learning::spawn(&shared, &runtime.plan).map_err(|why| error(&why))?;
     let run = Run::new(Duration::from_millis(clock.wall().0), random_seed()?);
     let leases = Arc::new(LeaseKeeper::new(&shared, run, ticks_per_second));
-    let protocol = spawn_protocols(
-        &shared,
-        node,
-        &leases,
-        links.clone(),
-        spawned.protocols,
-        spawned.originators,
-    )?;
+    let protocol =
+        spawn_protocols(&shared, node, &leases, &links, spawned.protocols, spawned.originators)?;
     let protection =
         PortProtection::new(Arc::clone(&shared), random_seed()?, random()?, compiled.watched);
     let (control, thread) = control::spawn(Parts {
@@ -440,7 +433,7 @@ fn spawn_protocols(
     shared: &Shared,
     node: &NodeFile,
     leases: &Arc<LeaseKeeper>,
-    links: Links,
+    links: &Links,
     rings: Vec<rtrb::Consumer<fwd::ProtocolFrame>>,
     originators: Vec<fwd_worker::Originator>,
 ) -> Result<ProtocolHandle, FatalError> {
@@ -449,7 +442,7 @@ fn spawn_protocols(
     let parts = protocols::Parts {
         clock: shared.clock,
         seed: random_seed()?,
-        links,
+        links: links.clone(),
         live,
         rings,
         originators,

@@ -35,6 +35,7 @@ impl<I: Io> Burst for BurstJob<'_, I> {
 
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
+    #[expect(clippy::too_many_lines, reason = "the stages in order, with their early exits")]
     fn run<K: Kernel>(self, kernel: K) -> Pause {
         let Self { installed, learn, punt, egress, scratch, io, interface: id, frames, now } = self;
         let Installed { image, storm } = installed;
