@@ -273,7 +273,7 @@ impl Path {
             Finding::Unknown => {}
             Finding::There(_) => self.interrupted = VlanSet::default(),
             Finding::Here(_) | Finding::Unclear(_) | Finding::Split => {
-                self.interrupted.clone_from(&self.peer.shared)
+                self.interrupted.clone_from(&self.peer.shared);
             }
         }
         VlanSet::default()
