@@ -273,7 +273,7 @@ impl Timing {
         ms(200) + self.slack * 2
     }
 
-    /// Switchover: how long the old forwarder relays what it still receives.
+    /// Switchover: how long the old forwarder relays what it still receives, and so the longest that SIGTERM waits.
     pub fn switchover_relay(&self) -> Duration {
         ms(2000) + self.slack * 4
     }
@@ -300,16 +300,6 @@ impl Timing {
     /// restarted gateway.
     pub fn rebalance_timeout(&self) -> Duration {
         ms(10_000) + self.steady * 2 + self.slack * 2
-    }
-
-    /// How long SIGTERM waits for the switchover.
-    pub fn stop_timeout(&self) -> Duration {
-        ms(2000) + self.slack * 4
-    }
-
-    /// How long a drained Raft leader waits for others to take over before it transfers the leadership.
-    pub fn leader_transfer_timeout(&self) -> Duration {
-        ms(2000) + self.slack * 3
     }
 }
 

@@ -29,7 +29,7 @@ pub(super) async fn run(node: Node, me: Identity, heartbeat_thread: Option<Heart
         // and must not have to wait for an election.
         let is_done =
             || heartbeat_thread.as_ref().is_none_or(|one| is_in_effect(&state, &one.overview()));
-        let timeout = Timing::of(state.topology.failover_timers()).leader_transfer_timeout();
+        let timeout = Timing::of(state.topology.failover_timers()).grace;
         let may_go = |since: Instant| since.elapsed() >= timeout || is_done();
         let goes = quiet_since.is_some_and(may_go);
         if goes {

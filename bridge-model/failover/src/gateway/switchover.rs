@@ -218,7 +218,7 @@ impl Gateway {
     pub(super) fn stop(&mut self, now: Duration) {
         self.send_order(Order::Readiness(Readiness::Draining));
         let (timing, forwards) = (self.timing(), self.forwards_with_backup(now));
-        let first = Stopping { deadline: now + timing.stop_timeout(), linger: Duration::ZERO };
+        let first = Stopping { deadline: now + timing.switchover_relay(), linger: Duration::ZERO };
         let Stopping { deadline, linger } = self.stopping.unwrap_or(first);
         if forwards && now < deadline {
             self.stopping = Some(Stopping { deadline, linger: Timing::STOP_LINGER });
