@@ -13,6 +13,9 @@ PART = Part(tier=Tier.CI)
 _PAGE = Path(__file__).parents[3] / "docs/operate/recovery.md"
 _FIRST = GATEWAYS[0]
 _HOSTS = {"gw-a": _FIRST, "gw-b": GATEWAYS[1], "w1": WITNESS, "node-1": COMPUTE}
+# Release 0.3.0 accepted these objects, so an export may have them.
+_EXPOSED = {"bridges": [{"name": "pipe", "transparent": True}],
+            "accessPorts": [{"name": "pipe", "bridge": "pipe", "host": _FIRST, "interface": "trunk"}]}
 
 
 def run(report):
@@ -22,11 +25,16 @@ def run(report):
         old_disk = rack.snapshot(COMPUTE)
         rack.vnis["red"], rack.vnis["blue"] = rack.vnis["blue"], rack.vnis["red"]
         rack.change(_FIRST, "apply", "-f", "-", "--owner", "cloud", "--force", text=json.dumps(rack.tenants("red", "blue")))
+        refused = rack.ask(_FIRST, "apply", "--force", "-f", "-", text=json.dumps(_EXPOSED))
+        rack.check("a running site takes no transparent port beside a trunk", "tagged frames" in refused.stderr)
         site = _site(rack)
         _follow(rack, "sluice export >")
         for backup, restore in (("an export", "sluice apply --force"), ("a snapshot", "sluice cluster restore")):
             _lose_all(rack)
             rack.change(_FIRST, "apply", "-f", "-", text=json.dumps({"failover": rack.TIMERS}))
+            older = json.dumps(json.loads(rack.document()) | _EXPOSED | {"vlanLinks": []})
+            tried = rack.ask(_FIRST, "apply", "--force", "--dry-run", "-f", "-", text=older)
+            report.check("a bare host would take an export that has such a port", tried.returncode == 0, tried.stderr)
             for words in ("sluice cluster init", restore, "sluice wait"):
                 _follow(rack, words)
             rack.check(f"from {backup}: site and owners are back, and every VLAN passes", _site(rack) == site and rack.flows())

@@ -203,7 +203,7 @@ impl Changer {
         let Plan { site, objects, differences, is_owned } = planned?;
         let idle = differences.is_empty();
         if !idle {
-            check_tags(&action, &state.topology, &site)?;
+            check_tags(&action, &options.author, &state.topology, &site)?;
             check_capacity(&self.meter, &action, &state.topology, &site).await?;
         }
         let mut notes = if is_owned {
@@ -349,11 +349,18 @@ fn outdated_note(state: &Replicated, answer: &Answer) -> Option<String> {
     ))
 }
 
-/// Checks that a change lets no further access port send into the VLANs of a trunk. An earlier site may be restored.
-fn check_tags(action: &Action, before: &Topology, after: &Topology) -> Result<(), Refusal> {
+/// Checks that a change lets no further access port send into the VLANs of a trunk. An earlier site may be restored,
+/// also by forcing its export into a site without trunks.
+fn check_tags(
+    action: &Action,
+    author: &Author,
+    before: &Topology,
+    after: &Topology,
+) -> Result<(), Refusal> {
+    let is_recovery = author.force && !author.scope.is_limited() && before.trunks.is_empty();
     let errors = tags::newly_exposed(before, after);
     match action {
-        Action::Change(_) if !errors.is_empty() => Err(Refusal::Limits(errors)),
+        Action::Change(_) if !is_recovery && !errors.is_empty() => Err(Refusal::Limits(errors)),
         _ => Ok(()),
     }
 }
