@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use bridge_model::preflight::impact::{self, Effect, Gateway, Outcome};
 use bridge_model::replicated::Replicated;
-use bridge_model::topology::Topology;
+use bridge_model::topology::{Topology, VlanSet};
 use bridge_model::types::Name;
+use failover::coverage::{Evidence, LegState};
 use futures_util::future::join_all;
 use prost::Message as _;
 use proto::failure::Failure;
@@ -35,8 +36,27 @@ pub(in crate::api) async fn predict_traffic(
     let calls: Vec<_> = names.iter().map(|name| gateway(backend, host, state, name)).collect();
     let answers = join_all(calls).await;
     let gateways: BTreeMap<_, _> = names.into_iter().zip(answers).collect();
-    let effects = in_background(move || impact::effects((&before, &after), &links, &gateways));
+    let coverage = backend.coverage();
+    let effects = in_background(move || {
+        let passing = |site: &Topology| without_missing(site, &before, &coverage.evidence);
+        impact::effects((&passing(&before), &passing(&after)), &links, &gateways)
+    });
     Ok(v1::TrafficImpact { effects: effects.await?.iter().map(to_wire).collect() })
+}
+
+/// Returns `site` without the VLANs that the switch ports lack, on the trunks that are attached as in `running`.
+fn without_missing(site: &Topology, running: &Topology, evidence: &Evidence) -> Topology {
+    let mut site = site.clone();
+    for (name, report) in evidence.reports.values().filter_map(|it| it.trunks.as_ref()).flatten() {
+        if let Some(missing) = report.states.get(&LegState::Missing)
+            && let Some(trunk) = site.trunks.get_mut(name)
+            && running.trunks.get(name).is_some_and(|now| now.attachment == trunk.attachment)
+        {
+            let allowed = trunk.allowed.take().unwrap_or_else(VlanSet::all);
+            trunk.allowed = Some(allowed.difference(missing));
+        }
+    }
+    site
 }
 
 fn trunk_hosts(site: &Topology, gateways: &BTreeSet<&Name>) -> BTreeSet<Name> {
@@ -92,5 +112,30 @@ fn to_wire(effect: &Effect) -> v1::TrafficEffect {
         vids: resource::ranges(&effect.vids),
         active_macs: effect.macs,
         text: effect.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn trunk_cannot_take_over_a_vlan_that_its_switch_port_lacks() {
+        let site = |keys: &str| {
+            let text = format!("trunks: [{{name: t, gatewayBridge: gw, host: a, {keys}}}]");
+            bridge_model::site::parse_objects("test", &text).unwrap()
+        };
+        let mut evidence = Evidence::default();
+        let trunks = &mut evidence.reports.entry("a".parse().unwrap()).or_default().trunks;
+        let report = trunks.get_or_insert_default().entry("t".parse().unwrap()).or_default();
+        let vid = bridge_model::types::VlanId::new(1).unwrap();
+        report.states.entry(LegState::Missing).or_default().insert(vid);
+        let (running, recabled) = (site("interface: e"), site("interface: f"));
+
+        assert_eq!(
+            without_missing(&running, &running, &evidence),
+            site("interface: e, allowed: 2-4094")
+        );
+        assert_eq!(without_missing(&recabled, &running, &evidence), recabled);
     }
 }
