@@ -63,5 +63,6 @@ port:
     received: 3100.5
     sent: 20.0
     dropped: 0.5
+  withdrawn: false
   description: to leaf 1
 referrers: []

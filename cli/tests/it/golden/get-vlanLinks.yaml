@@ -23,6 +23,8 @@ resources:
       vni: 5001
       reason: ""
       message: ""
+      verdict: redundant
+      observed: false
   etag: "41"
   description: ""
   labels: {}

@@ -22,5 +22,7 @@ vlans:
     vni: 5001
     reason: ""
     message: ""
+    verdict: redundant
+    observed: false
   owner: ""
 revision: "57"

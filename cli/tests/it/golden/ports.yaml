@@ -22,6 +22,7 @@ ports:
     received: 3100.5
     sent: 20.0
     dropped: 0.5
+  withdrawn: false
   description: to leaf 1
 - name: accessPorts/p1
   role: ROLE_ACCESS
@@ -35,6 +36,7 @@ ports:
   droppedPackets: "0"
   macEntries: "0"
   forwardingVids: []
+  withdrawn: false
   description: ""
 revision: "57"
 nextPageToken: ""

@@ -57,3 +57,9 @@ peers:
   up: 1
   effectiveMtuMin: 1438
 pulseGapMax: 0.007s
+vlans:
+  summary: 2 of 2 VLANs pass; not redundant; observed
+  state: no-backup
+  total: 2
+  passing: 2
+  verdicts: []

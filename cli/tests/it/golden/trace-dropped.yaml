@@ -30,3 +30,4 @@ hops:
         frames: "1200"
         stacked: false
     consumedAs: ""
+    warnings: []

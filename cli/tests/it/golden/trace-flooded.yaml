@@ -41,6 +41,7 @@ hops:
       dropReason: ""
     drops: []
     consumedAs: ""
+    warnings: []
 - host: gw-b
   from: gw-a
   trace:
@@ -64,6 +65,7 @@ hops:
       dropReason: ""
     drops: []
     consumedAs: ""
+    warnings: []
 - host: gw-c
   from: gw-a
   error: gw-c does not answer
