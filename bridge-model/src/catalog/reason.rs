@@ -221,7 +221,7 @@ drop_reasons! {
     SplitHorizon = "split_horizon", Forward, Expected,
         "The only way out is another trunk of the same Ethernet segment, and a frame never returns to the segment that it came from.",
         "Usually nothing. A high rate means that the trunks of this gateway bridge lead to different networks: use `stp-transparent` with transit.";
-    Duplicate = "duplicate", Forward, Expected,
+    MlagCopy = "mlag_copy", Forward, Expected,
         "An external VTEP flooded this unicast frame to several gateways of an MLAG, and another copy was forwarded.",
         "Nothing. The VTEP floods until the destination sends a frame to it.";
     AnnouncementStale = "announcement_stale", Learn, Expected,

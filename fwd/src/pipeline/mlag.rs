@@ -76,7 +76,7 @@ pub(super) fn merge_copies<F: Frame>(
             .any(|(id, _)| action == Action::FLOOD || class.bridge_ports.index(*id) == to)
             && image.live.duplicates.is_copy(fid, frame.bytes(), path, period);
         if is_copy {
-            scratch.actions[index] = Action::drop(DropReason::Duplicate);
+            scratch.actions[index] = Action::drop(DropReason::MlagCopy);
         }
         is_copy
     })

@@ -158,7 +158,7 @@ impl Pair {
 /// meet congestion, DHCP, a stale announcement, a second copy or the fragment rate limit.
 const NOT_GENERATED: [DropReason; 17] = [
     DropReason::AnnouncementStale,
-    DropReason::Duplicate,
+    DropReason::MlagCopy,
     DropReason::BpduRateLimit,
     DropReason::BufferChained,
     DropReason::FragmentLimit,

@@ -157,7 +157,7 @@ def _flooded(report: Report, bond: Bond, kernel: KernelBridge) -> None:
         def is_one_dropped() -> bool:
             kernel.forget()
             far.send(numbered.frame(sender, 0, None, server))
-            return any("duplicate" in bond.gateways[name].said("drops") for name in GATEWAYS)
+            return any("mlag_copy" in bond.gateways[name].said("drops") for name in GATEWAYS)
 
         report.eventually("the DF drops the second copy of unicast that the endpoint floods", is_one_dropped)
         report.eventually("and the server gets the first",
