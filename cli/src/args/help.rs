@@ -43,6 +43,7 @@ mod tests {
     fn help_lists_every_command_once_under_a_task() {
         let help = parse(["sluice".into(), "-h".into()]).unwrap_err().to_string();
 
+        let (help, _) = help.split_once("Global options:").unwrap();
         assert!(help.contains("\nGo back\n  history "), "{help}");
         for command in Arguments::command().get_subcommands() {
             let name = command.get_name();
