@@ -99,15 +99,32 @@ impl<'a> Impact<'a> {
         let here = &self.site.view.host;
         let serves =
             |port: &PortView| port.kind == Kind::AccessPort && port.state == PortState::Forwarding;
+        !self.site.ports.iter().any(serves)
+            && !self.carries_vlans(here)
+            && self.can_lose(|leg| leg.host == *here)
+    }
+
+    fn carries_vlans(self, host: &Name) -> bool {
         // Every working host of a shared LAG gets unicast frames.
         let carries = |one: &VlanVerdict| {
             let is_shared =
-                |own: &Leg| one.legs.iter().any(|it| it.trunk == own.trunk && it.host != *here);
-            one.legs_on(here).any(|own| own.passes() || own.state.is_usable() && is_shared(own))
+                |own: &Leg| one.legs.iter().any(|it| it.trunk == own.trunk && it.host != *host);
+            one.legs_on(host).any(|own| own.passes() || own.state.is_usable() && is_shared(own))
         };
-        !self.site.ports.iter().any(serves)
-            && !self.coverage.verdicts.iter().any(carries)
-            && self.can_lose(|leg| leg.host == *here)
+        self.coverage.verdicts.iter().any(carries)
+    }
+
+    /// Whether `peer` is a gateway with which this host exchanges no frames of end hosts.
+    fn is_unneeded(self, peer: &Name) -> bool {
+        let (site, index) = (&self.site.topology, self.site.topology.index());
+        let has_ports = |host: &Name| index.ports_of_host(host).next().is_some();
+        let joins_vlans =
+            || site.bridges.keys().any(|it| index.links_of_bridge(it).nth(1).is_some());
+        let uses_its_vlans =
+            || self.carries_vlans(peer) && (has_ports(&self.site.view.host) || joins_vlans());
+        self.coverage.verdicts.iter().any(|one| one.legs_on(peer).next().is_some())
+            && !has_ports(peer)
+            && !uses_its_vlans()
     }
 
     /// Whether an interface is in use, and all that use it can do without it.
@@ -154,7 +171,7 @@ impl<'a> Impact<'a> {
             let objects = hops.into_iter().chain([tunnel]);
             if cut_off.contains(&peer.name) && !cut_off.contains(&self.site.view.host) {
                 faults.blamed.extend(objects.map(|object| (object, &peer.name)));
-            } else {
+            } else if !self.is_unneeded(&peer.name) {
                 faults.costly.extend(objects);
             }
         }
@@ -239,7 +256,9 @@ trunks: [{name: t-gw-a, gatewayBridge: gw, host: gw-a, interface: eth1}]
     fn fault_of_another_host_is_no_error_here() {
         let tunnel = [(Reason::TunnelDown, "hosts/gw-b")];
         assert_eq!(graded([FORWARDS, (LegState::NoUnderlay, false)], &tunnel), Severity::Warning);
-        assert_eq!(graded([FORWARDS, STANDS_BY], &tunnel), Severity::Error);
+        assert_eq!(graded([FORWARDS, STANDS_BY], &tunnel), Severity::Warning);
+        let vtep = [(Reason::TunnelDown, "tunnels/far")];
+        assert_eq!(graded([FORWARDS, STANDS_BY], &vtep), Severity::Error);
         let (vlans, missing) =
             ([(Reason::VlansDown, "gatewayBridges/gw")], (LegState::Missing, true));
         assert_eq!(graded([STANDS_BY, missing], &vlans), Severity::Warning);

@@ -167,6 +167,8 @@ impl Walk<'_> {
         let counts = |leg: &&Leg| essential.contains(&leg.host) && is_used(leg);
         let legs: Vec<&Leg> = verdict.legs.iter().filter(counts).collect();
         let of_hosts = match legs[..] {
+            // The VLANs must not read as safe while the hold time delays their verdict.
+            [] if hosts.is_empty() => Some("no trunk starts to work".to_owned()),
             [] => None,
             [leg, ..] if hosts.len() > 1 && leg.min_links > 1 => {
                 Some(format!("host {} fails: the LAG needs its links", either(&essential)))

@@ -255,6 +255,14 @@ fn each_vlan_is_down_after_its_own_hold_time_and_passes_at_once() {
 }
 
 #[test]
+fn vlan_without_a_working_trunk_raises_a_condition_during_the_hold_time() {
+    let scene =
+        pair().trunk("ta", LegState::TreeBlocked, &[10]).trunk("tb", LegState::TreeBlocked, &[10]);
+    let coverage = Monitor::default().evaluate(Duration::ZERO, &scene.state, scene.evidence());
+    assert_eq!(coverage.conditions()[0].message, "VLAN 10 stops if no trunk starts to work");
+}
+
+#[test]
 fn drained_resigned_or_dead_host_is_no_backup() {
     let alone = "VLANs 10,20 stop if host a or its trunk ta fails";
     let on_a = || pair().forwards("a", &[10, 20]).forwards("b", &[]);
