@@ -89,6 +89,12 @@ impl VlanVerdict {
         }
     }
 
+    /// Whether a leg shows that frames may be lost, and none passes them. Unlike a move, that needs no hold time.
+    pub fn is_suspect(&self) -> bool {
+        let loses = |leg: &Leg| leg.state.loses_frames();
+        self.is_doubtful() || self.forwarders().is_empty() && self.legs.iter().any(loses)
+    }
+
     /// Whether there is a forwarder, and a sign that its frames may not arrive.
     pub fn is_doubtful(&self) -> bool {
         let mut passing = self.legs.iter().filter(|leg| leg.passes()).peekable();

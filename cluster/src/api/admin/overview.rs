@@ -264,7 +264,7 @@ impl View<'_> {
             covered.into_iter().filter_map(|(reason, is)| is.then_some(reason)).collect();
         notes.extend(member_errors::notes(members, &covered));
         notes.extend(self.remarks(members));
-        let degraded = self.coverage.verdicts.iter().any(VlanVerdict::is_doubtful)
+        let degraded = self.coverage.verdicts.iter().any(VlanVerdict::is_suspect)
             || has_time_notes
             || !refusals.is_empty()
             || is_anyone_missing

@@ -181,6 +181,13 @@ fn probes_decide_whether_a_forwarder_or_a_backup_counts() {
 }
 
 #[test]
+fn vlan_whose_leg_loses_frames_is_suspect_during_the_hold_time() {
+    let scene = pair().trunk("ta", LegState::TreeBlocked, &[10]);
+    let held = Monitor::default().evaluate(Duration::ZERO, &scene.state, scene.evidence());
+    assert_eq!((held.worst(), held.count(VlanVerdict::is_suspect)), (Some(VlanState::Unknown), 1));
+}
+
+#[test]
 fn blocked_trunk_beside_a_passing_one_is_healthy() {
     let site = format!("{PAIR}- {{name: ta2, gatewayBridge: gw, host: a, interface: p1}}");
     Scene::new(&site).trunk("ta", LegState::TreeBlocked, &[10, 20]).says(HEALTHY);
