@@ -59,8 +59,7 @@ pub(crate) enum Failure {
     /// The daemon's certificate is not signed by the CA given with `--ca`.
     #[error(
         "the certificate of {endpoint} is not signed by the CA in {}: {reason}\n  \
-         pass the ca.crt of that cluster with --ca; `sluice cluster certificate` on a member \
-         writes that file",
+         pass the ca.crt of that cluster with --ca; `sluice cluster ca` on a member prints it",
         .ca.display()
     )]
     Untrusted {
