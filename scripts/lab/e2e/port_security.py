@@ -55,7 +55,8 @@ class WatchedHost(EndHost):
 
     def heard(self, sender: EndHost) -> list[bytes]:
         """The frames from `sender`, without the RARP that a daemon sends in its name."""
-        return [seen.raw for seen in self.port.recorder.since() if seen.raw[6:12] == mac_bytes(sender.mac) and seen.raw[12:14] != b"\x80\x35"]
+        return [seen.raw for seen in self.port.recorder.since()
+                if seen.raw[6:12] == mac_bytes(sender.mac) and seen.raw[12:14] != b"\x80\x35"]
 
     def ping_briefly(self, address: str, *options: str) -> None:
         self.lab.execute(self.space, "ping", "-c", 1, "-W", 0.1, *options, address, check=False)
@@ -101,21 +102,27 @@ def run(report: Report) -> None:
             report.title(f"Isolated guests and a guarded VLAN while {forwarder} forwards")
             report.check("both reach the VLAN and a port that is not isolated",
                          all(guest.reaches(other.address) for guest in (vm, isolated) for other in (router, shared)))
-            report.check("ARP finds neither from the other", vm.resolves(isolated.address) is None and isolated.resolves(vm.address) is None)
+            report.check("ARP finds neither from the other",
+                         vm.resolves(isolated.address) is None and isolated.resolves(vm.address) is None)
             report.check("a false ARP from the VLAN is dropped",
                          pair.drops_after(lambda: router.forge(OUTSIDE, shared), "source_guard_address", forwarder))
             vm.ip("neighbour", "replace", isolated.address, "lladdr", isolated.mac, "dev", "eth0")
-            with vm.running("ping", "-q", "-i", "0.01", isolated.address), vm.running("ping", "-q", "-i", "0.01", "-b", "10.0.0.255"):
+            with (vm.running("ping", "-q", "-i", "0.01", isolated.address),
+                  vm.running("ping", "-q", "-i", "0.01", "-b", "10.0.0.255")):
                 report.check("frames between them are dropped", pair.drops_after(lambda: None, "port_isolated", GATEWAYS[0]))
                 if is_first:
                     pair.unplug(forwarder)
-                    report.check("the other gateway takes over", wait_until(lambda old=forwarder: pair.holder() not in (None, old), PATIENCE))
+                    report.check("the other gateway takes over",
+                                 wait_until(lambda old=forwarder: pair.holder() not in (None, old), PATIENCE))
             vm.ip("neighbour", "del", isolated.address, "dev", "eth0")
         crossed = isolated.heard(vm) + vm.heard(isolated)
-        report.check("in all that time, neither got a frame of the other", isolated.heard(router) and vm.heard(router) and not crossed, crossed[:3])
+        report.check("in all that time, neither got a frame of the other",
+                     isolated.heard(router) and vm.heard(router) and not crossed, crossed[:3])
         report.check("and no false ARP left the VLAN", not any(map(_is_false_arp, shared.heard(router) + vm.heard(router))))
-        said = pair.gateways[forwarder].cli("trace", "--in", f"t-{forwarder}", "--vlan", VID, "--src-ip", OUTSIDE, "--dst-ip", vm.address, check=False)
-        report.check("trace names the VLAN link and the address", f"vlanLinks/gw/{VID} does not list {OUTSIDE}" in said.stdout, said)
+        said = pair.gateways[forwarder].cli("trace", "--in", f"t-{forwarder}", "--vlan", VID,
+                                            "--src-ip", OUTSIDE, "--dst-ip", vm.address, check=False)
+        report.check("trace names the VLAN link and the address",
+                     f"vlanLinks/gw/{VID} does not list {OUTSIDE}" in said.stdout, said)
         for name, gateway in pair.gateways.items():
             report.check(f"{name} accounts for every frame", gateway.accounting()["difference"] == 0)
 
@@ -128,7 +135,8 @@ def _source_guard(report: Report, pair: GuardedPair, vm: WatchedHost, router: Wa
     with router.dnsmasq(f"--dhcp-range={LEASED},{LEASED},255.255.255.0"):
         said = vm.ask_for_lease(20)
     report.check("it gets its lease from the VLAN", f"lease of {LEASED} obtained" in said, said)
-    report.eventually("its link-local address passes duplicate address detection", lambda: "fe80:" in vm.ip("-6", "address", "show", "-tentative"))
+    report.eventually("its link-local address passes duplicate address detection",
+                      lambda: "fe80:" in vm.ip("-6", "address", "show", "-tentative"))
     report.check("and reaches the router's", vm.reaches("fe80::1%eth0"))
 
     report.check("its false ARP is dropped", pair.drops_after(lambda: vm.forge(FORGED, router), "source_guard_address", COMPUTE))
@@ -137,10 +145,12 @@ def _source_guard(report: Report, pair: GuardedPair, vm: WatchedHost, router: Wa
         report.eventually("so is its router advertisement", lambda: pair.dropped("source_guard_server", COMPUTE))
     with vm.dnsmasq(offer):
         report.check("and its DHCP offer", pair.drops_after(lambda: shared.ask_for_lease(1), "source_guard_server", COMPUTE))
-    leaked = [raw for raw in router.heard(vm) + shared.heard(vm) if _is_offer(raw) or _is_advertisement(raw) or _is_false_arp(raw)]
+    leaked = [raw for raw in router.heard(vm) + shared.heard(vm)
+              if _is_offer(raw) or _is_advertisement(raw) or _is_false_arp(raw)]
     report.check("none of them has arrived anywhere", not leaked, leaked[:3])
 
-    pair.gateways[COMPUTE].cli("set", f"accessPorts/{GUARDED_PORT}", "sourceGuard.dhcpServer=true", "sourceGuard.routerAdvertisements=true")
+    pair.gateways[COMPUTE].cli("set", f"accessPorts/{GUARDED_PORT}",
+                               "sourceGuard.dhcpServer=true", "sourceGuard.routerAdvertisements=true")
     pair.gateways[COMPUTE].wait_programmed()
     with vm.dnsmasq(advertise, offer):
         shared.ask_for_lease(20)
