@@ -57,7 +57,8 @@ class _Operator:
     def decline(self, line: str, words: str) -> None:
         site, terminal = self.run("export"), self.ask(line, words)
         terminal.type("\n")
-        self.report.check("and without a yes changes nothing", terminal.process.wait(PATIENCE) == 2 and self.run("export") == site)
+        self.report.check("and without a yes changes nothing",
+                          terminal.process.wait(PATIENCE) == 2 and self.run("export") == site)
 
     def has(self, claim: str, *vids: int) -> None:
         self.report.eventually(claim, lambda: [vlan["vid"] for vlan in self.gateway.json("get", "vlans")["vlans"]],
