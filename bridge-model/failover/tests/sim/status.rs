@@ -137,6 +137,10 @@ impl World {
         let is_backup = |one: &usize| {
             self.has_trunk(*one) && !self.is_drained(*one) && (!is_probed || works(one))
         };
+        // Only a working trunk can show that the frames of a forwarder, which still receives, do not arrive.
+        let is_hidden = !gateways().any(|one| works(&one))
+            && gateways().any(|one| self.forwards(one, vlan) && self.has(one, &[Kind::PortMute]));
+        let is_visible = is_probed && !is_hidden;
         match verdict.state {
             VlanState::Down => is_seen_working.then_some("false alarm"),
             VlanState::Duplicated => {
@@ -147,7 +151,7 @@ impl World {
                 let is_whole = sees_all && gateways().all(|one| works(&one));
                 (is_whole && is_seen_working && !verdict.is_doubtful()).then_some("needless doubt")
             }
-            _ if self.loses_frames(vlan) && (is_probed || verdict.is_observed()) => {
+            _ if self.loses_frames(vlan) && (is_visible || verdict.is_observed()) => {
                 Some("unnoticed loss")
             }
             VlanState::Redundant => {
