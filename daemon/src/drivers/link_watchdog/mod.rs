@@ -391,7 +391,10 @@ pub fn watch() {
                     ProcessState::Stopped => Timing::WATCHDOG_STOPPED,
                     ProcessState::Other => Timing::WATCHDOG_SILENT,
                 };
-                &watched.down | &watched.links_to_drop(silence, timeout)
+                let dropped = watched.links_to_drop(silence, timeout);
+                // The daemon may have ended a bounce of these links just before it stalled.
+                set(&(&dropped & &watched.down), KernelLink::set_down);
+                &watched.down | &dropped
             }
             Received::Closed => break,
         };
