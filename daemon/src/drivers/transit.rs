@@ -96,8 +96,7 @@ impl Transit {
             });
             let timing = Timing::of(site.topology.failover_timers());
             let cable = self.cables.entry(gateway.clone()).or_default();
-            for id in cable.follow(now, timing, ends, |end| duty(now, &site, leases, gateway, end))
-            {
+            for id in cable.follow(now, timing, ends, |end| duty(&site, leases, gateway, end)) {
                 self.bounces.begin(&interfaces, *id, now, "the other transit trunk is down");
             }
         }
@@ -112,13 +111,7 @@ impl Transit {
     }
 }
 
-fn duty(
-    now: Duration,
-    site: &SiteView,
-    leases: &LeaseKeeper,
-    gateway: &Name,
-    end: End<'_>,
-) -> Duty {
+fn duty(site: &SiteView, leases: &LeaseKeeper, gateway: &Name, end: End<'_>) -> Duty {
     if site.tables.underlay.links.iter().any(|link| end.interfaces.contains(&link.interface)) {
         return Duty::Needed;
     }
@@ -126,7 +119,7 @@ fn duty(
     if linked.is_empty() {
         return Duty::None;
     }
-    let claims = leases.with_gateway(|state| state.peer_claims(now));
+    let claims = leases.peer_claims();
     let elsewhere = claims.values().filter_map(|vids| vids.get(gateway));
     let rest = elsewhere.fold(linked, |rest, vids| rest.difference(vids));
     if rest.is_empty() { Duty::Standby } else { Duty::Needed }

@@ -8,7 +8,7 @@ use crate::control::Control;
 
 impl Control {
     pub(super) fn follow_mlag_siblings(&mut self) {
-        let (now, site) = (self.shared.now(), self.shared.site());
+        let (now, site) = (self.failover.keeper.now(), self.shared.site());
         let topology = &site.topology;
         if !site.tables.lags.iter().any(|lag| lag.is_shared)
             || !topology.tunnels.values().any(|tunnel| tunnel.sends_to == SendsTo::One)
