@@ -153,7 +153,7 @@ pub struct Observed {
     pub reuse: Vec<Condition>,
     /// Conditions found by trunk probes.
     pub trunk_probes: Vec<Condition>,
-    /// What trunk probes show of each VLAN, by trunk of this host.
+    /// The results of the continuity checks, by trunk of this host.
     pub continuity: BTreeMap<Name, Continuity>,
     /// Conditions derived from the gateways' VLAN claims.
     pub claims: Vec<Condition>,

@@ -17,7 +17,7 @@ use crate::probing::Continuity;
 #[derive(Clone, Copy, Debug)]
 pub struct Examiner<'a> {
     pub plane: DataPlane<'a>,
-    /// What probes show of each trunk.
+    /// The results of the continuity checks, by trunk.
     pub continuity: &'a BTreeMap<Name, Continuity>,
     /// Whether the host has a controller and it is down.
     pub is_controller_down: bool,
