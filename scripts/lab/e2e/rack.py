@@ -57,7 +57,8 @@ class Rack(Pair):
         space = self.lab.namespace(name)
         self.fabric.attach(name, number, space, capture=False)
         address = self.management.attach(name, number, space)
-        cables = {"trunk": (self.segment, name)} if name in GATEWAYS else {vm: (self.stations, vm) for vm in VIDS}
+        cables = ({trunk: (switch, name) for trunk, switch in self.trunks(name).items()} if name in GATEWAYS
+                  else {vm: (self.stations, vm) for vm in VIDS})
         interfaces = {"up0": {"kind": "af_packet", "mtu": FABRIC_MTU}}
         for interface, far_end in cables.items():
             self.lab.veth((space, interface), far_end)
@@ -70,6 +71,10 @@ class Rack(Pair):
         host.rewrite_node_file()
         self.disks[name] = Disk(self.lab, host.folder)
         return host
+
+    def trunks(self, name):
+        """{interface: namespace of its switch} of one gateway."""
+        return self.cables()
 
     def tenants(self, *names):
         return {"bridges": [{"name": name, "vni": self.vnis[name]} for name in names],
@@ -245,6 +250,9 @@ class Rack(Pair):
     # Traffic.
 
     def watch(self):
+        self.streams = Tally(self.lab, "streams", *self.traffic(), _PER_SECOND)
+
+    def traffic(self):
         trunks = {f"trunk of {name}": Place(self.segment, name, None) for name in GATEWAYS}
         places = {"servers": Place(self.stations, "server", None), **trunks}
         ways = {}
@@ -255,7 +263,7 @@ class Rack(Pair):
             ways |= {f"{tenant} VM to all": out, f"{tenant} server to all": back,
                      f"{tenant} VM to server": dataclasses.replace(out, to=f"{tenant} server to VM"),
                      f"{tenant} server to VM": dataclasses.replace(back, to=f"{tenant} VM to server")}
-        self.streams = Tally(self.lab, "streams", ways, places, _PER_SECOND)
+        return ways, places
 
     def flows(self, lasting=0.3):
         """Waits until every stream has passed without loss for so many seconds."""

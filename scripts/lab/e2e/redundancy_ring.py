@@ -35,18 +35,19 @@ trunks:
 class Rapid(OpenVswitch):
     """A switch of Open vSwitch that runs RSTP (802.1D-2004)."""
 
-    def __init__(self, lab, name, namespace, station):
+    def __init__(self, lab, name, namespace, station, ports=PORTS):
         super().__init__(lab, types.SimpleNamespace(name=name, namespace=namespace, device=station))
+        self._ports = ports
         # The tree first, then the cables: a loop that is there before it is a storm.
         self.vsctl("set", "bridge", "phy", "rstp_enable=true")
-        for port in PORTS:
+        for port in ports:
             self.vsctl("add-port", "phy", port)
         self.decide_anew(lab)
 
     def states(self):
         """{port: state}; one that the tree keeps in reserve is `alternate`."""
         found = {}
-        for port in PORTS:
+        for port in self._ports:
             shown = self.vsctl("get", "port", port, "rstp_status").strip("{}\n ")
             status = dict(word.split("=") for word in shown.replace('"', "").split(", ") if "=" in word)
             role, state = (status.get(f"rstp_port_{what}", "?").lower() for what in ("role", "state"))

@@ -1,0 +1,181 @@
+"""A `Rack` in mode `stp-transparent`, on two switches that run a spanning tree. Each tenant has a server on either.
+
+    servers -- west (root) ---direct--- east -- east servers
+                   |                      |
+                 gw-a ..... underlay .... gw-b
+
+That is `SpanRack`. In `RingRack` each gateway has a trunk to both switches. The tree prefers the direct cable, and so
+blocks the east switch's ports to the gateways. A switch port has the name of its gateway.
+"""
+
+import dataclasses
+import functools
+from collections.abc import Callable
+
+from ..deaf import deafen
+from ..netns import run, set_link
+from ..report import Report
+from ..tally import Place, Way
+from .pair import GATEWAYS
+from .rack import VIDS, Rack
+from .redundancy_ring import Classic, Rapid
+
+WEST, EAST = SWITCHES = ("west", "east")
+DIRECT = "direct"
+_STATION = "server"
+_PRIORITIES = {WEST: 4096, EAST: 32768}
+# Distinct costs make the tree the same in every run.
+_COSTS = {DIRECT: 10, GATEWAYS[0]: 20, GATEWAYS[1]: 30}
+
+Repair = Callable[[], object]
+End = tuple[str, str]  # namespace and device
+
+
+class Stp(Classic):
+    """A Linux bridge."""
+
+    NAME = "802.1D"
+    OPEN_SECONDS = 4  # twice the forward delay
+    AGE_SECONDS = 6  # until a port misses its neighbour's BPDUs
+
+    def rank(self, priority: int) -> None:
+        run("ip", "-n", self.namespace, "link", "set", "phy", "type", "bridge", "priority", priority)
+        for port in self._ports:
+            run("bridge", "-n", self.namespace, "link", "set", "dev", port, "cost", _COSTS[port])
+
+
+class Rstp(Rapid):
+    """Open vSwitch."""
+
+    NAME = "RSTP"
+    OPEN_SECONDS = 3  # the edge delay, of a port whose proposal nobody answers
+    AGE_SECONDS = 6  # three hello times
+
+    def rank(self, priority: int) -> None:
+        ports = [word for port in self._ports for word in ("--", "set", "port", port, f"other_config:rstp-path-cost={_COSTS[port]}")]
+        self.vsctl("set", "bridge", "phy", f"other_config:rstp-priority={priority}", *ports,
+                   "--", "set", "port", _STATION, "other_config:rstp-port-admin-edge=true")
+
+
+class RingRack(Rack):
+    """Each gateway is a cable between the switches."""
+
+    NAME = "two trunks on each gateway"
+
+    def __init__(self, report: Report, protocol: type[Stp | Rstp]) -> None:
+        self.protocol = protocol
+        super().__init__(report)
+
+    @functools.cached_property
+    def spaces(self) -> dict[str, str]:
+        return {WEST: self.segment, EAST: self.lab.namespace(EAST)}
+
+    def trunks(self, name: str) -> dict[str, str]:
+        """Each interface has the name of its switch."""
+        return self.spaces
+
+    def ports(self, switch: str) -> tuple[str, ...]:
+        return (DIRECT, *(name for name in GATEWAYS if switch in self.trunks(name)))
+
+    def switch(self) -> None:
+        self.lab.veth((self.stations, EAST), (self.spaces[EAST], _STATION))
+        self.lab.veth(*self.ends(WEST, DIRECT))
+        self.switches = {name: self.protocol(self.lab, name, space, _STATION, self.ports(name)) for name, space in self.spaces.items()}
+        for name, switch in self.switches.items():
+            switch.rank(_PRIORITIES[name])
+
+    def gateway_bridge(self) -> dict[str, object]:
+        return {"name": "gw", "mode": "stp-transparent", "transit": True}
+
+    def physical(self) -> dict[str, object]:
+        return {"gatewayBridges": [self.gateway_bridge()],
+                "trunks": [{"name": f"{switch}-{name}", "gatewayBridge": "gw", "host": name, "interface": switch,
+                            "allowed": "1-4094", "native": 1, "nativeEgress": "untagged"}
+                           for name in GATEWAYS for switch in self.trunks(name)]}
+
+    def delete_trunk(self, name: str, through: str) -> None:
+        self.change(through, "delete", *(f"trunks/{switch}-{name}" for switch in self.trunks(name)))
+
+    # The tree.
+
+    def states(self) -> dict[tuple[str, str], str]:
+        """{(switch, port): state}"""
+        return {(name, port): state for name, switch in self.switches.items() for port, state in switch.states().items()}
+
+    def obstacle(self) -> str | None:
+        for (switch, port), state in self.states().items():
+            if state != ("alternate" if switch == EAST and port != DIRECT else "forwarding"):
+                return f"port {port} of the {switch} switch is {state}"
+        return super().obstacle()
+
+    def describe(self) -> str:
+        ports = ", ".join(f"{switch}/{port} {state}" for (switch, port), state in self.states().items())
+        return f"switch ports: {ports}\n{super().describe()}"
+
+    # Faults. Each returns its repair.
+
+    def ends(self, switch: str, port: str) -> tuple[End, End]:
+        """A switch port, and the far end of its cable."""
+        other = self.spaces[EAST if switch == WEST else WEST]
+        return (self.spaces[switch], port), (other, port) if port == DIRECT else (self.gateways[port].namespace, switch)
+
+    def pull(self, *ports: tuple[str, str]) -> Repair:
+        """The cable of each (switch, port) loses carrier."""
+        def carrier(up: bool) -> None:
+            for switch, port in ports:
+                set_link(self.spaces[switch], port, up=up)
+        carrier(False)
+        return lambda: carrier(True)
+
+    def lose_inbound(self, switch: str, port: str) -> Repair:
+        """A switch port keeps its carrier and receives nothing."""
+        return deafen(*self.ends(switch, port)[0])
+
+    def lose_outbound(self, switch: str, port: str) -> Repair:
+        return deafen(*self.ends(switch, port)[1])
+
+    def unplug(self, name: str) -> Repair:
+        return self.pull(*((switch, name) for switch in self.trunks(name)))
+
+    def switch_off(self, switch: str) -> Repair:
+        """Also `west` or `east`. `trunk` stands for both."""
+        if switch not in ("trunk", *SWITCHES):
+            return super().switch_off(switch)
+        return self.pull(*((one, port) for one in SWITCHES if switch in (one, "trunk") for port in self.ports(one)))
+
+    # Traffic.
+
+    def traffic(self) -> tuple[dict[str, Way], dict[str, Place]]:
+        """Unicast both ways between each two of a tenant's three end hosts, and a broadcast from each."""
+        places = {WEST: Place(self.stations, _STATION, None), EAST: Place(self.stations, EAST, None)}
+        ways = {}
+        for tenant, vid in VIDS.items():
+            places[f"{tenant} VM"] = Place(self.stations, tenant)
+            hosts = {"VM": f"{tenant} VM", EAST: EAST, WEST: WEST}
+            for one, other in (("VM", EAST), (EAST, WEST), (WEST, "VM")):
+                out, back = (Way((self.stations, places[hosts[source]].device), None if source == "VM" else vid, hosts[sink],
+                                 tuple(place for host, place in hosts.items() if host != source),
+                                 f"{tenant} {sink} to {source}", vid)
+                             for source, sink in ((one, other), (other, one)))
+                ways |= {back.to: out, out.to: back, f"{tenant} {one} to all, at {other}": dataclasses.replace(out, to="")}
+        return ways, places
+
+    def forwarders(self) -> dict[str, str]:
+        """{tenant: its DF}, by the gateways' own word: transit puts a VM's frames on the trunks of both."""
+        ranges = {name: [vids for port in self.gateways[name].read("ports", check=False).get("ports", [])
+                         for vids in port.get("forwardingVids", [])] for name in GATEWAYS}
+        return {tenant: max(GATEWAYS, key=lambda name: any(one["first"] <= vid <= one["last"] for one in ranges[name]))
+                for tenant, vid in VIDS.items()}
+
+
+class SpanRack(RingRack):
+    """Both gateways together are one cable between the switches."""
+
+    NAME = "one gateway bridge across hosts"
+
+    def trunks(self, name: str) -> dict[str, str]:
+        switch = SWITCHES[GATEWAYS.index(name)]
+        return {switch: self.spaces[switch]}
+
+    def gateway_bridge(self) -> dict[str, object]:
+        return super().gateway_bridge() | {"acrossHosts": True}
