@@ -58,7 +58,7 @@ class Rapid(OpenVswitch):
 class Classic:
     """A bridge of the kernel that runs STP (802.1D-1998), as fast as that allows: four seconds until a port forwards."""
 
-    def __init__(self, _lab, _name, namespace, station, ports=PORTS):
+    def __init__(self, lab, _name, namespace, station, ports=PORTS):
         self.namespace, self._ports = namespace, ports
         ip = ("ip", "-n", namespace, "link")
         execute(*ip, "add", "name", "phy", "type", "bridge", "mcast_snooping", 0, "stp_state", 1,
@@ -66,6 +66,9 @@ class Classic:
         execute(*ip, "set", "phy", "up")
         for port in (station, *ports):
             execute(*ip, "set", port, "master", "phy")
+        # Linux shortens the ageing time in a topology change, but may not look for aged MACs for minutes. Setting the
+        # ageing time makes it look.
+        lab.spawn(namespace, "sh", "-c", "while ip link set phy type bridge ageing_time 30000; do sleep 1; done")
 
     def states(self):
         """{port: state}; one that the tree keeps in reserve is `alternate`."""
