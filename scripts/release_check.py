@@ -55,6 +55,7 @@ def all_steps(root: Path) -> list[Step]:
         Step("compat", "./scripts/soak compat", needs="SLUICE_COMPAT"),
         *(Step(f"upgrade/{release}", f"./scripts/soak upgrade {release}") for release in ("0.3.0", "0.2.0", "0.1.0")),
         *(Step(f"chaos/{seed}", f"./scripts/soak chaos {seed} 50") for seed in range(1, 5)),
+        *(Step(f"chaos/stp-{seed}", f"./scripts/soak chaos {seed} 50 stp") for seed in range(1, 3)),
         *(Step(f"delays/{half}", f"./scripts/soak delays 1 {half}") for half in ("rust", "lab")),
         *seeds("raft", "./scripts/sim", 1, 250),
         *seeds("failover", "./scripts/sim --failover", 0, 200),

@@ -67,6 +67,12 @@ def speak(namespace, device, station, vid=None):
         opened.send(frame(station, 0, vid))
 
 
+def introduce(namespace: str, device: str, station: int, vid: int | None) -> None:
+    """As `speak`, with a frame that a running tally does not count."""
+    with _open(namespace, device) as opened:
+        opened.send(frame(station, 0, vid).replace(_MARK, bytes(len(_MARK))))
+
+
 def _send(plan, ticks, ended):
     """Until the end; a record of each tick goes to the file `ticks`."""
     sources = [(_open(*stream["source"]), stream["vid"], stream["to"]) for stream in plan["streams"]]

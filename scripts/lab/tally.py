@@ -1,6 +1,7 @@
 """What became of numbered frames: lost, doubled, come back, and for how long nothing passed."""
 
 import array
+import bisect
 import dataclasses
 import json
 import os
@@ -214,6 +215,15 @@ class Tally:
     def lost_at(self, way, place, first, last):
         """How many frames a place has not seen."""
         return self._counts[way, place][first:last].count(0)
+
+    def tick_at(self, stamp_ns: int) -> int:
+        """The first tick after a time of day."""
+        return bisect.bisect(self._sent, stamp_ns)
+
+    def down_before(self, tick: int) -> list[str]:
+        """The streams that lost every frame of the half second before a tick."""
+        first = max(0, tick - self._ticks(0.5))
+        return [name for name, way in self.ways.items() if not any(self._counts[name, way.sink][first:tick])]
 
     def _gap(self, way, first, last):
         """A lost frame waits for the next that arrives; what is on its way when we look, until now."""

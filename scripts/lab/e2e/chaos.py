@@ -1,31 +1,40 @@
 """Seeded faults against real daemons, under numbered traffic and continuous writes: `./scripts/soak chaos`, and a few in .ci/run.
 
 The faults are in `chaos_faults`. After each one no frame may have been duplicated or leaked, traffic and redundancy must
-return, status must match the streams, and every host must have every acknowledged write.
+return, and every host must have every acknowledged write. `chaos_status` compares status with the streams throughout.
 After a failure the run goes on with a new rack.
 """
 
 import collections
+import functools
 import itertools
 import os
 import random
+import re
 import shutil
 import subprocess
 import time
+from pathlib import Path
 
 from ..netns import LabError, wait_until
+from ..parts import IS_THOROUGH
 from ..tally import clock
 from ..writer import Writer, missing
 from .chaos_faults import KINDS
+from .chaos_status import PASSING, StatusJudge, contradictions, is_out_of_step, quote
 from .pair import GATEWAYS
 from .rack import PATIENCE, ROLES, VIDS
+from .two_switches import Rstp, Stp
 
 _MAX_FAILURES = 10
 _LOG_LINES = 150  # of each member, for a failure
 _KEPT_WRITES = 30  # older ones are deleted once verified, so that the site stays small
 _KEPT_SNAPSHOTS = 4
-# A host with one of these is not in step with its cluster, so its verdicts may be wrong. It is not OK either.
-_OUT_OF_STEP = {"NO_LEADER", "FORWARDER_CONFLICT", "STORE_UNAVAILABLE", "LOG_DIVERGED", "REUSE_WAITING"}
+_SILENT_TENANTS = ("blue", "grey")
+# Status may contradict the frames for less than this. The short run shares its CPUs with other tests.
+_STATUS_SECONDS = 10 if IS_THOROUGH else 30
+# Most states end too soon for that limit, so a long run stays in some of them.
+_DWELL_CHANCE = 0.025 if IS_THOROUGH else 0
 
 
 def schedule(seed, kinds):
@@ -45,7 +54,8 @@ class Chaos:
         self.steps = []
         self.snapshots = {name: [] for name in ROLES}
         self._deleted_writes = 0
-        rack.form()
+        rack.form(silent=_SILENT_TENANTS)
+        self.judge = StatusJudge(rack, _STATUS_SECONDS)
         self.writer = Writer(rack.gateways.values(), [os.environ["SLUICE"]], interval=1.5, timeout=2)
         rack.lab.on_close(self.writer.stop)
         for name in ROLES:
@@ -73,31 +83,42 @@ class Chaos:
         if len(kept) > _KEPT_SNAPSHOTS:
             shutil.rmtree(kept.pop(1).folder)  # the oldest stays
 
+    def _dwell(self):
+        if self.chance(_DWELL_CHANCE):
+            time.sleep(_STATUS_SECONDS + 2)
+        wait_until(lambda: not self.judge.has_doubts(), _STATUS_SECONDS + 2, 0.25)
+
     def expect_traffic(self, lasting=0.3):
         if not self.rack.flows(lasting):
             raise LabError("traffic does not return")
+        self._dwell()
+
+    def expect_traffic_except(self, pathless):
+        """For a fault that leaves some streams without any path."""
+        self.judge.pathless = pathless
+        self.expect_traffic_or_alarm()
+        if not wait_until(lambda: set(self.rack.down()) <= pathless, PATIENCE, 0.2):
+            raise LabError("traffic that has a path does not return")
 
     def expect_traffic_or_alarm(self):
         """For a fault that may stop VLANs."""
         time.sleep(1)  # longer than a lease, and than `down` looks back
-        self.expect_true_status("redundant", "no-backup")
+        self.expect_true_status(*PASSING)
+        self._dwell()
 
     def expect_true_status(self, *states):
-        """No gateway's verdict is good while a stream is down. Otherwise each host has one of `states`, and is not FAILED."""
+        """Waits until no host contradicts the frames and, if all streams pass, each has one of `states`."""
         if not wait_until(lambda: not self._untruth(states), PATIENCE, 0.4) and (untruth := self._untruth(states)):
             raise LabError(untruth)
 
     def _untruth(self, states):
-        down = self.rack.down()
-        for name in self.rack.running(GATEWAYS if down else self.rack.HOSTS):
+        down = {way: self.rack.streams.ways[way].vlan for way in self.rack.down()}
+        for name in self.rack.running(self.rack.HOSTS):
             status = self.rack.status(name)
-            vlans = status.get("vlans", {})
-            if any(one["reason"] in _OUT_OF_STEP for one in status.get("conditions", [])):
-                continue
-            if down and vlans.get("passing") == vlans.get("total"):
-                return f"{down[0]} stays down, and {name} says: {vlans.get('summary')}"
-            if not down and (status.get("health") == "HEALTH_FAILED" or vlans.get("state") not in states):
-                return f"all streams pass, and {name} says {status.get('health')}: {vlans.get('summary')}"
+            if found := contradictions(status, down, self.judge.pathless):
+                return f"{found[0]}, and {name} goes on saying {quote(status)}"
+            if not down and not is_out_of_step(status) and status.get("vlans", {}).get("state") not in states:
+                return f"the VLANs are {' or '.join(states)}, and {name} goes on saying {quote(status)}"
         return None
 
     def expect_writes(self):
@@ -116,6 +137,7 @@ class Chaos:
         self.writer.exclude()
         before = len(self.writer.acknowledged)
         self.expect_traffic()
+        self.judge.pathless = ()
         self.rack.wait_redundant()
         self.expect_true_status("redundant")
         if not wait_until(lambda: len(self.writer.acknowledged) > before, PATIENCE):
@@ -131,13 +153,17 @@ class Chaos:
         offsets = {name: log.stat().st_size for name, log in rack.logs().items()}
         problems = []
         try:
+            rack.introduce_silent_hosts()
+            rack.streams.mark()  # by then they are learned
             KINDS[kind].inject(self)
             self._recover()
         except (LabError, subprocess.TimeoutExpired) as error:
             problems.append(str(error))
-        problems += rack.violations().splitlines()
+        problems += rack.violations().splitlines() + self.judge.violations()
         story = "; ".join(f"+{when - began:.0f} s {step}" for when, step in self.steps)
-        rack.report.check(f"{title}, {kind}: {story} ({time.time() - began:.0f} s)", not problems, "\n".join(problems))
+        lag, self.judge.longest = self.judge.longest, 0
+        rack.report.check(f"{title}, {kind}: {story} ({time.time() - began:.0f} s, status {lag} s late)",
+                          not problems, "\n".join(problems))
         if problems:
             self._explain(offsets)
         return not problems
@@ -162,22 +188,49 @@ class Chaos:
                                          2 * PATIENCE, 1))
 
 
-def run(report, mode, make_rack):
-    seed = int(os.environ.get("SLUICE_LAB_SEED", "1"))
-    count = int(os.environ.get("SLUICE_LAB_FAULTS", "6"))
+def _faults(seed, topology):
+    """[(number, kind)]"""
     kinds = os.environ.get("SLUICE_LAB_KINDS", ",".join(KINDS)).split(",")
     if unknown := set(kinds) - KINDS.keys():
         raise LabError(f"SLUICE_LAB_KINDS: no such fault: {', '.join(sorted(unknown))}; there are {', '.join(KINDS)}")
-    report.title(f"{count} faults in mode {mode}, seed {seed}")
-    faults = collections.deque(enumerate(itertools.islice(schedule(seed, kinds), count), start=1))
+    fitting = [kind for kind in kinds if topology in KINDS[kind].topologies]
+    if not fitting:
+        raise LabError(f"SLUICE_LAB_KINDS: `{topology}` has none of {', '.join(kinds)}; add another kind")
+    count = int(os.environ.get("SLUICE_LAB_FAULTS", "6"))
+    return list(enumerate(itertools.islice(schedule(seed, fitting), count), start=1))
+
+
+def _in_user_namespace():
+    return Path("/proc/self/uid_map").read_text().split() != ["0", "0", str(2**32 - 1)]
+
+
+def _play_all(report, seed, faults, make_rack):
+    only = os.environ.get("SLUICE_LAB_ONLY", ".*")
+    faults = collections.deque(fault for fault in faults if re.fullmatch(only, str(fault[0])))
     while faults and report.failed < _MAX_FAILURES:
         with make_rack(report) as rack:
             chaos = Chaos(rack)
             while faults:
                 number, kind = faults.popleft()
-                if not chaos.play(f"seed {seed}, fault {number}", kind, random.Random(f"{seed}/{number}")):
+                if KINDS[kind].needs_xdp and _in_user_namespace():
+                    report.skip(f"seed {seed}, fault {number}, {kind}", "only root may attach its XDP program")
+                elif not chaos.play(f"seed {seed}, fault {number}", kind, random.Random(f"{seed}/{number}")):
                     break
             else:
                 chaos.finish()
     if faults:
         report.skip(f"the last {len(faults)} faults", f"{_MAX_FAILURES} have failed")
+
+
+def run(report, topology, racks):
+    """`racks` is {name of the switch: maker of a rack}. Each gets an equal share of the faults."""
+    seed = int(os.environ.get("SLUICE_LAB_SEED", "1"))
+    faults = _faults(seed, topology)
+    for index, (switch, make_rack) in enumerate(racks.items()):
+        share = faults[len(faults) * index // len(racks):len(faults) * (index + 1) // len(racks)]
+        report.title(f"{len(share)} faults of `{topology}` against {switch}, seed {seed}")
+        _play_all(report, seed, share, make_rack)
+
+
+def run_on_trees(report, topology, rack):
+    run(report, topology, {protocol.NAME: functools.partial(rack, protocol=protocol) for protocol in (Stp, Rstp)})

@@ -2,21 +2,27 @@
 
 import collections
 import concurrent.futures
+import contextlib
 import json
 import signal
 
+from ..deaf import deafen
 from ..netns import LabError, wait_until
+from ..port_filters import DROP_ALL, FROM_TRUNK, TO_TRUNK, drop_vlan, dropping
 from .pair import COMPUTE, GATEWAYS, WITNESS
 from .rack import HOLD_SECONDS, PATIENCE, ROLES, VIDS, sibling
+from .two_switches import DIRECT, EAST, SWITCHES, WEST, Rstp
 
-Kind = collections.namedtuple("Kind", "inject weight")
+Kind = collections.namedtuple("Kind", "inject weight topologies needs_xdp")
 KINDS = {}
+_ONE_SWITCH, _TREES = ("lease", "mlag"), ("ring", "pseudowire")
+_DIRECTIONS = {"from": (FROM_TRUNK,), "to": (TO_TRUNK,), "to and from": (FROM_TRUNK, TO_TRUNK)}
 
 
-def fault(weight):
+def fault(weight, topologies=(*_ONE_SWITCH, *_TREES), needs_xdp=False):
     """Registers a kind of fault, with its number of turns in each round."""
     def register(inject):
-        KINDS[inject.__name__] = Kind(inject, weight)
+        KINDS[inject.__name__] = Kind(inject, weight, topologies, needs_xdp)
         return inject
     return register
 
@@ -179,6 +185,116 @@ def underlay_switch(chaos):
 @fault(1)
 def trunk_switch(chaos):
     _data_switch(chaos, "trunk")
+
+
+# Ports that keep their carrier.
+
+@contextlib.contextmanager
+def _silenced(switch_port, trunk, direction):
+    with contextlib.ExitStack() as repairs:
+        for way in _DIRECTIONS[direction]:
+            repairs.callback(deafen(*(switch_port if way == FROM_TRUNK else trunk)))
+        yield
+
+
+@fault(3, _ONE_SWITCH, needs_xdp=True)
+def silent_trunk(chaos):
+    rack, name, direction = chaos.rack, chaos.victim(), chaos.draw.choice(list(_DIRECTIONS))
+    chaos.note(f"frames {direction} the trunk of {name} are lost")
+    with _silenced((rack.segment, name), (rack.gateways[name].namespace, "trunk"), direction):
+        chaos.expect_traffic()
+        chaos.expect_true_status("no-backup")
+
+
+@fault(2)
+def silent_underlay(chaos):
+    name, direction = chaos.victim(), chaos.draw.choice(list(_DIRECTIONS))
+    chaos.note(f"underlay traffic {direction} {name} is lost")
+    with dropping(chaos.rack.fabric.space, name, DROP_ALL, _DIRECTIONS[direction]):
+        chaos.expect_traffic()
+        chaos.expect_true_status("no-backup")
+
+
+@contextlib.contextmanager
+def _without_vlan(rack, port, vid):
+    """Open vSwitch receives a frame before tc can drop it, but has VLANs of its own."""
+    if getattr(rack, "protocol", None) is Rstp:
+        rack.switches[WEST].vsctl("set", "port", port, f"trunks=0-{vid - 1},{vid + 1}-{max(VIDS.values()) + 1}")
+        yield
+        rack.switches[WEST].vsctl("clear", "port", port, "trunks")
+    else:
+        with dropping(rack.segment, port, drop_vlan(vid)):
+            yield
+
+
+# In the other topologies no second trunk listens, so nothing checks single VLANs.
+@fault(2, ("lease", "ring"))
+def missing_vlan(chaos):
+    name, tenant = chaos.victim(), chaos.draw.choice(list(VIDS))
+    chaos.note(f"the switch port of {name} lacks the VLAN of {tenant}")
+    with _without_vlan(chaos.rack, name, VIDS[tenant]):
+        chaos.expect_traffic()
+        chaos.expect_true_status("no-backup")
+
+
+# Spanning tree.
+
+@fault(3, _TREES)
+def direct_cable(chaos):
+    chaos.note("the cable between the switches is cut")
+    plug = chaos.rack.pull((WEST, DIRECT))
+    chaos.expect_traffic()
+    chaos.expect_true_status("redundant", "no-backup")
+    plug()
+
+
+@fault(2, _TREES)
+def one_switch(chaos):
+    switch = chaos.draw.choice(SWITCHES)
+    chaos.note(f"the {switch} switch is off")
+    switch_on = chaos.rack.switch_off(switch)
+    chaos.expect_traffic_except({way for way in chaos.rack.streams.ways if switch in way.split()})
+    switch_on()
+
+
+@fault(2, ("ring",))
+def one_trunk(chaos):
+    name, switch = chaos.victim(), chaos.draw.choice(SWITCHES)
+    chaos.note(f"the {switch} trunk of {name} is cut")
+    plug = chaos.rack.pull((switch, name))
+    chaos.expect_traffic()
+    chaos.linger(0, 2 * chaos.rack.protocol.OPEN_SECONDS)
+    plug()
+
+
+def _silent_tree_port(chaos, switch, name, direction):
+    chaos.note(f"frames {direction} the {switch} trunk of {name} are lost")
+    with _silenced(*chaos.rack.ends(switch, name), direction):
+        chaos.linger(0, 2 * chaos.rack.protocol.AGE_SECONDS)
+        chaos.expect_traffic()
+
+
+@fault(2, ("ring",), needs_xdp=True)
+def one_way_ring(chaos):
+    """Only towards the root. A plain cable that loses the root's BPDUs makes a loop too."""
+    switch, direction = chaos.draw.choice(((WEST, "from"), (EAST, "to")))
+    _silent_tree_port(chaos, switch, chaos.victim(), direction)
+
+
+@fault(3, ("pseudowire",), needs_xdp=True)
+def one_way_pseudowire(chaos):
+    """Not towards the only open port, where neither the tree nor a gateway can see the loss."""
+    switch, direction = chaos.draw.choice([(one, way) for one in SWITCHES for way in _DIRECTIONS if (one, way) != (WEST, "from")])
+    _silent_tree_port(chaos, switch, GATEWAYS[SWITCHES.index(switch)], direction)
+
+
+@fault(2, ("pseudowire",))
+def gateways_apart(chaos):
+    chaos.note("the gateways lose each other on the underlay")
+    join = chaos.rack.separate()
+    chaos.linger(0, 2 * chaos.rack.protocol.AGE_SECONDS)
+    chaos.expect_traffic()
+    join()
 
 
 # Disks.

@@ -8,4 +8,4 @@ PART = Part(command="soak chaos", tier=Tier.CI)
 
 
 def run(report):
-    chaos.run(report, "lease", Rack)
+    chaos.run(report, "lease", {"a Linux bridge": Rack})

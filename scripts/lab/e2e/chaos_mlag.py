@@ -8,4 +8,4 @@ PART = Part(command="soak chaos", tier=Tier.CI)
 
 
 def run(report):
-    chaos.run(report, "mlag", MlagRack)
+    chaos.run(report, "mlag", {"Open vSwitch": MlagRack})

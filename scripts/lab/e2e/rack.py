@@ -13,6 +13,7 @@ from pathlib import Path
 from ..disk import Disk
 from ..gateway import Gateway
 from ..netns import LabError, run, wait_until
+from ..numbered import introduce
 from ..tally import Place, Tally, Way
 from ..witness import Witness
 from .pair import COMPUTE, FABRIC_MTU, GATEWAYS, WITNESS, Pair
@@ -23,7 +24,7 @@ VIDS = {"red": 101, "green": 102, "blue": 103, "grey": 104}
 ROLES = {**dict.fromkeys(GATEWAYS, "gateway"), WITNESS: "witness", COMPUTE: "host"}
 PATIENCE = 45.0  # seconds; bounds a hang
 HOLD_SECONDS = 2.0  # the hold time of claims on the rack's timers
-_PER_SECOND = 40
+_FIRST_SILENT = 128  # station numbers below it belong to streams
 _NOT_REDUNDANT = {"SINGLE_FAILURE", "NO_FAILOVER", "MEMBER_SILENT", "FORWARDING_ALONE", "DRAINED", "LAG_MEMBER_OUT",
                   "LINK_DOWN", "TUNNEL_DOWN", "TUNNEL_NO_ROUTE", "NEIGHBOR_UNRESOLVED", "LEASE_LOST"}
 
@@ -43,6 +44,7 @@ class Rack(Pair):
     """Mode `lease`, on a Linux bridge."""
 
     TIMERS = {"heartbeatInterval": "100ms", "multiplier": 5}  # noqa: RUF012
+    PER_SECOND = 40
 
     def __init__(self, report):
         self.disks = {}
@@ -51,6 +53,7 @@ class Rack(Pair):
         self.witness = None
         self._snapshots = 0
         self._judged = 0
+        self._silent_hosts = {}  # station: a stream that is sent from the same place
         super().__init__(report)
 
     def _host(self, name, number):
@@ -143,8 +146,8 @@ class Rack(Pair):
 
     # The cluster.
 
-    def form(self, witness=True):
-        """Forms the cluster and starts the streams."""
+    def form(self, witness=True, silent=()):
+        """Forms the cluster and starts the streams. Unicast of the tenants in `silent` goes to end hosts that send none."""
         first, second = GATEWAYS
         self.boot(*self.HOSTS)
         self.gateways[first].cli("cluster", "init")
@@ -154,7 +157,7 @@ class Rack(Pair):
         self.gateways[first].apply(self.document())
         if witness:
             self.add_witness()
-        self.watch()
+        self.watch(silent)
         if not self.flows():
             raise LabError(f"no traffic in a new cluster: {self.down()}")
 
@@ -218,7 +221,7 @@ class Rack(Pair):
         return None
 
     def wait_redundant(self):
-        if not wait_until(lambda: self.obstacle() is None, PATIENCE, 0.1) and (obstacle := self.obstacle()):
+        if not wait_until(lambda: self.obstacle() is None, PATIENCE, 0.3) and (obstacle := self.obstacle()):
             raise LabError(f"redundancy does not return: {obstacle}")
 
     def logs(self):
@@ -249,8 +252,18 @@ class Rack(Pair):
 
     # Traffic.
 
-    def watch(self):
-        self.streams = Tally(self.lab, "streams", *self.traffic(), _PER_SECOND)
+    def watch(self, silent=()):
+        ways, places = self.traffic()
+        for station, (name, way) in enumerate(ways.items(), start=_FIRST_SILENT):
+            if way.to and any(way.vlan == VIDS[tenant] for tenant in silent):
+                self._silent_hosts[station] = ways[way.to]
+                ways[name] = dataclasses.replace(way, to=station)
+        self.streams = Tally(self.lab, "streams", ways, places, self.PER_SECOND)
+
+    def introduce_silent_hosts(self):
+        """Each sends one frame. Flooding would reach an unknown host, whatever the gateways announce."""
+        for station, way in self._silent_hosts.items():
+            introduce(*way.source, station, way.vid)
 
     def traffic(self):
         trunks = {f"trunk of {name}": Place(self.segment, name, None) for name in GATEWAYS}
@@ -271,7 +284,7 @@ class Rack(Pair):
 
     def down(self):
         """The streams of which nothing has arrived for half a second."""
-        since = self.streams.settled() - _PER_SECOND // 2
+        since = self.streams.settled() - self.PER_SECOND // 2
         return [name for name, way in self.streams.ways.items() if self.streams.newest(name, way.sink) < since]
 
     def forwarders(self):
