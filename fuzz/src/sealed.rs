@@ -14,6 +14,7 @@ use failover::heartbeat::Heartbeat;
 use failover::paths::notice::{Notice, Secret};
 use failover::probing;
 use failover::switchover::digest;
+use failover::transit::Hello;
 use hmac::{Hmac, Mac as _};
 use protocols::loop_detect::Probe;
 use sha2::{Digest as _, Sha256};
@@ -41,6 +42,7 @@ pub fn sealed(input: &[u8]) -> Outcome {
         trunk_report(&sealed, &key),
         switchover(&sealed, &key),
         failure_notice(&sealed),
+        pseudowire_hello(input),
         join_token(&with_checksum(input)),
         join_token(&text),
         api_token(&text),
@@ -71,6 +73,12 @@ fn heartbeat(sealed: &[u8], key: &ClusterKey) -> Option<()> {
 fn claim(sealed: &[u8], key: &ClusterKey) -> Option<()> {
     let claim = Claim::open(sealed, Some(key))?.claim;
     assert_eq!(Claim::open(&claim.seal(None), None).map(|again| again.claim), Some(claim));
+    Some(())
+}
+
+fn pseudowire_hello(input: &[u8]) -> Option<()> {
+    let hello = Hello::parse(input)?;
+    assert_eq!(Hello::parse(&hello.to_bytes()), Some(hello));
     Some(())
 }
 

@@ -7,6 +7,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
 
+use bridge_model::topology::Pseudowire;
 use bridge_model::types::{Fid, InterfaceId};
 
 use crate::counters::{CounterLayout, PortSlot};
@@ -72,6 +73,8 @@ pub struct LiveState {
     leases: Box<[AtomicU64]>,
     /// The earliest deadline of any lease, including those of LAGs; 0 until it is set.
     earliest_deadline: AtomicU64,
+    /// By label: the deadlines until which a pseudowire passes BPDUs and data, in ticks.
+    gates: Box<[[AtomicU64; 2]]>,
     /// Flapping MACs, which workers do not move.
     pub(crate) pins: PinTable,
     pub(crate) pending: PendingMacs,
@@ -103,6 +106,7 @@ impl LiveState {
                 .map(|_| AtomicU64::new(NO_LEASE))
                 .collect(),
             earliest_deadline: AtomicU64::new(0),
+            gates: (0..=Pseudowire::LABELS).map(|_| Default::default()).collect(),
             pins: PinTable::default(),
             pending: PendingMacs::new(),
             fid_refusals: Refusals((0..=u16::MAX).map(|_| false.into()).collect()),
@@ -152,6 +156,19 @@ impl LiveState {
     pub fn lease(&self, interface: InterfaceId) -> u64 {
         let lease = self.leases.get(interface.index());
         lease.map_or(NO_LEASE, |lease| lease.load(Ordering::Relaxed))
+    }
+
+    /// Lets the pseudowire behind `interface` pass BPDUs and data until these ticks. It starts closed.
+    pub fn set_gate(&self, interface: InterfaceId, bpdus_until: u64, data_until: u64) {
+        if let Some([bpdus, data]) = self.gate(interface) {
+            data.store(data_until, Ordering::Relaxed);
+            bpdus.store(bpdus_until, Ordering::Relaxed);
+        }
+    }
+
+    /// Returns a pseudowire's deadlines for BPDUs and data.
+    pub(crate) fn gate(&self, interface: InterfaceId) -> Option<&[AtomicU64; 2]> {
+        self.gates.get(interface.index().checked_sub(Pseudowire::FIRST_INTERFACE.into())?)
     }
 
     /// Returns the state of LAGs.

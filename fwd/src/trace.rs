@@ -20,9 +20,9 @@ use crate::image::{BridgePortImage, Image, InterfaceImage, LinkImage, RelayImage
 use crate::live::Lease;
 use crate::mac::Scalar;
 use crate::pipeline::{
-    Admission, Control, Destination, Parsed, Received, RxMeta, Source, Tunnelled, admit,
-    admit_inner, begins_packet, check_source, destination, lookup_request, reassembled, receive,
-    redirect_target, siblings, strip_outer_headers, tunnel_fragment, tunnel_to_df,
+    Admission, Carried, Control, Destination, Parsed, Received, RxMeta, Source, Tunnelled, admit,
+    admit_inner, begins_packet, check_gate, check_source, destination, lookup_request, reassembled,
+    receive, redirect_target, siblings, strip_outer_headers, tunnel_fragment, tunnel_to_df,
 };
 
 pub use crate::image::Violation;
@@ -157,6 +157,7 @@ impl<'i> Tracer<'i> {
             Received::Dropped(reason) => return Err(reason),
             Received::Consumed(reason) => return Ok(Verdict::Punt(reason)),
             Received::Tunnelled(tunnelled) => return self.decapsulate(&tunnelled, frame),
+            Received::Pseudowire(carried) => return self.carried(carried, frame),
             Received::Fragment => {
                 self.steps.push(Step::Fragment);
                 (link.kernel.ok_or(DropReason::TunnelFragment)?, None)
@@ -165,6 +166,19 @@ impl<'i> Tracer<'i> {
         };
         self.steps.push(Step::ToKernel { copied });
         Ok(self.bypass(kernel, frame, rx_meta))
+    }
+
+    /// Traces the frame in a packet of a pseudowire.
+    fn carried(&mut self, carried: Carried, packet: &[u8]) -> Result<Verdict, DropReason> {
+        let mut frame = HeapFrame::new(packet);
+        carried.strip(&mut frame);
+        let (interface, inner) = (carried.interface, frame.bytes());
+        check_gate(self.image, interface, inner, self.now)?;
+        self.steps.push(Step::Pseudowire { inner: inner.to_vec() });
+        let trace = trace_frame(self.image, interface, &[inner], self.now);
+        self.steps.extend(trace.steps);
+        self.port = trace.port;
+        Ok(trace.verdict)
     }
 
     /// Traces the inner frame of a tunnel packet.

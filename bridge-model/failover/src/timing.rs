@@ -137,6 +137,10 @@ impl Timing {
     /// Link watchdog: the silence after which transit trunks go down, one STP hello time. Spanning tree itself detects
     /// a failure after three hello times, and reconvergence costs more than a short wait.
     pub const WATCHDOG_TRANSIT: Duration = ms(2000);
+    /// Pseudowire: the time between two hellos.
+    pub const PSEUDOWIRE_HELLO: Duration = ms(200);
+    /// Pseudowire: how long it stays cut after a switch port did not hear the other, unless claims show the repair.
+    pub const PSEUDOWIRE_RETRY: Duration = ms(60_000);
     /// Trunk probes: how long after a receive overrun missing probes are not counted.
     pub const PROBE_OVERRUN: Duration = ms(1000);
     /// Trunk probes: a second withdrawal within this time doubles the hold-down.
@@ -165,6 +169,11 @@ impl Timing {
     /// assignment.
     pub fn vacancy(&self) -> Duration {
         self.grace + self.steady
+    }
+
+    /// Pseudowire: how long it stays open after the last hello that the sibling has echoed.
+    pub fn pseudowire_hold(&self) -> Duration {
+        Self::WATCHDOG_TRANSIT + self.slack * 2
     }
 
     /// Trunk probes: the time between two rounds.

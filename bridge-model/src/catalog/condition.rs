@@ -359,6 +359,11 @@ conditions! {
         effect: "The LAG goes on using the links. The other end drops their frames, or treats them as separate ports, which duplicates flooded frames.",
         remedy: "Remove `lacp: static` from the LAG, or make the port channel on the switch static.",
         details: "The condition ends 90 s after the last LACPDU.";
+    PseudowireDown = "PSEUDOWIRE_DOWN", Warning,
+        meaning: "The pseudowire of a gateway bridge passes no data. The message says why.",
+        effect: "Each gateway uses only its own trunk. If the switches have no other path to each other, a VLAN reaches the servers of one switch only.",
+        remedy: "Repair what the message names. After a start or a repair, wait for spanning tree.",
+        details: "Both switch ports must run spanning tree. See docs/redundancy/spanning-tree.md.";
     TrunkProbesLost = "TRUNK_PROBES_LOST", Warning,
         meaning: "Probes or claims between two trunks of a gateway bridge are lost, and the evidence does not show which trunk is at fault.",
         effect: "No VLAN is moved. The VLANs of either trunk may be cut off from all or part of the physical network.",

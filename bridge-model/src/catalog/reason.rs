@@ -299,6 +299,9 @@ drop_reasons! {
     NeighborUnresolved = "neighbor_unresolved", Tunnel, Capacity,
         "The next hop towards the remote VTEP does not answer ARP or neighbour solicitations (yet). Nothing is queued for it.",
         "See `sluice underlay`: check the cable, the VLAN and the address of the next hop. A few such frames after a start are normal.";
+    PseudowireDown = "pseudowire_down", Tunnel, Expected,
+        "The frame came from or was meant for the other host's trunk, and the pseudowire is cut or passes only BPDUs.",
+        "If this lasts, see PSEUDOWIRE_DOWN in `sluice status`.";
     Shutdown = "shutdown", Transmit, Expected,
         "The worker was stopping and could not send the frame any more.",
         "Nothing.";
@@ -361,6 +364,8 @@ pub enum PuntReason {
     UnderlayMembership,
     /// A datagram from the control plane of another Sluice host, on the underlay.
     HostMessage,
+    /// A packet of a pseudowire. Its frame is then received on the other host's trunk.
+    Pseudowire,
 }
 
 impl PuntReason {
@@ -378,6 +383,7 @@ impl PuntReason {
         Self::Fragment,
         Self::UnderlayMembership,
         Self::HostMessage,
+        Self::Pseudowire,
     ];
     /// Number of punt reasons.
     pub const COUNT: usize = Self::ALL.len();
@@ -397,6 +403,7 @@ impl PuntReason {
             Self::Fragment => "fragment",
             Self::UnderlayMembership => "underlay_membership",
             Self::HostMessage => "host_message",
+            Self::Pseudowire => "pseudowire",
         }
     }
 

@@ -159,6 +159,7 @@ impl Output {
             flood_groups::join(local, &mut tables.underlay.groups);
         }
         interfaces::update(local, numbering, &mut self.classes, &mut tables.interfaces);
+        tables.pseudowires = local.pseudowires.iter().map(|(table, _)| *table).collect();
         tables.lags = lags::build(local, numbering);
         tables.switchovers.extend(switchover::build(local, numbering));
         tables

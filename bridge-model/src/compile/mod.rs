@@ -39,10 +39,10 @@ pub use output::{
     BridgePort, BridgePortRoute, Class, CompileError, Compiled, Encapsulation, FailedOver,
     FidTable, FloodGroup, FloodGroups, Hosts, ISOLATED_GROUP, InterfaceTable, LagTable,
     MirrorTable, NameHash, Note, PathTable, PeerTable, PortTable, ProbedBridgePort, ProbedPort,
-    PushTags, RateLimitTable, Redirect, Relay, ReservedAction, ReservedTable, SegmentSources,
-    SegmentTable, Standby, StaticMacs, SwitchoverRole, SwitchoverTable, TUNNEL_GROUP, Tables,
-    TaggedClasses, TransitClasses, TransitGap, TransitGaps, UnderlayLinkTable, UnderlayTable,
-    VidClasses, VniTable, probe_source,
+    PseudowireTable, PushTags, RateLimitTable, Redirect, Relay, ReservedAction, ReservedTable,
+    SegmentSources, SegmentTable, Standby, StaticMacs, SwitchoverRole, SwitchoverTable,
+    TUNNEL_GROUP, Tables, TaggedClasses, TransitClasses, TransitGap, TransitGaps,
+    UnderlayLinkTable, UnderlayTable, VidClasses, VniTable, probe_source,
 };
 pub use over_limit::fit;
 

@@ -127,6 +127,8 @@ pub enum Action {
     },
     /// Let a drained member forward again.
     Undrain(NodeId),
+    /// Asks a member to cut its pseudowires for a while, so that spanning tree opens the other trunk before a drain.
+    PrepareDrain(NodeId),
     /// Make a member fail on purpose, to measure the fail-over.
     Drill {
         member: NodeId,

@@ -38,6 +38,13 @@ impl Replicated {
         self.members.get(id).ok_or(Refusal::NoSuchMember(id))?;
         let new = Drain { since: self.clock, by: by.to_owned(), forced };
         self.drained.entry(id).or_insert(new).forced |= forced;
+        self.preparing_drain.take_if(|(member, _)| *member == id);
+        Ok(())
+    }
+
+    pub(super) fn prepare_drain(&mut self, index: u64, id: NodeId) -> Result<(), Refusal> {
+        self.members.get(id).ok_or(Refusal::NoSuchMember(id))?;
+        self.preparing_drain = Some((id, index));
         Ok(())
     }
 

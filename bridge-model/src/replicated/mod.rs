@@ -109,6 +109,8 @@ pub struct Replicated {
     pub drained: BTreeMap<NodeId, Drain>,
     /// The latest drill.
     pub drill: Option<Drill>,
+    /// The member whose drain is being prepared, and the log index of the latest request for that.
+    pub preparing_drain: Option<(NodeId, u64)>,
     /// The CA rotation in progress, and the retired CAs.
     pub ca_state: Arc<CaState>,
     /// The highest log version of any command in the log, even a refused one. It never decreases, and every member
@@ -161,6 +163,7 @@ impl Replicated {
             }
             Action::Rotate(step) => self.rotate(index, step).map_err(Refusal::Rotation)?,
             Action::Undrain(id) => self.undrain(*id)?,
+            Action::PrepareDrain(member) => self.prepare_drain(index, *member)?,
             Action::Drill { member, gateway } => self.drill(index, *member, gateway.clone())?,
         }
         Ok(Answer::Done)

@@ -71,6 +71,7 @@ impl Action {
                 LogVersion::V2
             }
             Self::Mint(token) if !token.scope.is_empty() => LogVersion::V3,
+            Self::PrepareDrain(_) => LogVersion::V4,
             Self::Rotate(_) => LogVersion::V2,
             Self::Confirm(_)
             | Self::Revert { .. }
@@ -122,6 +123,7 @@ fn of_object(object: &Object) -> LogVersion {
         .max(of_trunk_probes(object))
         .max(of_witnessless_failover(object))
         .max(of_underlay_lags(object))
+        .max(of_pseudowire(object))
         .max(of_outer_headers(object))
         .max(of_mac_policy(object))
         .max(of_mirror(object))
@@ -173,6 +175,11 @@ fn of_witnessless_failover(object: &Object) -> LogVersion {
     let is_newer =
         matches!(object.bare(), Object::GatewayBridge(gateway) if gateway.failover_without_witness);
     if is_newer { LogVersion::V3 } else { LogVersion::V1 }
+}
+
+fn of_pseudowire(object: &Object) -> LogVersion {
+    let is_newer = matches!(object.bare(), Object::GatewayBridge(gateway) if gateway.pseudowire);
+    if is_newer { LogVersion::V4 } else { LogVersion::V1 }
 }
 
 fn of_underlay_lags(object: &Object) -> LogVersion {

@@ -47,6 +47,7 @@ impl Topology {
         self.check_references(&mut errors);
         self.check_bindings(&mut errors);
         self.check_trunks(&mut errors);
+        self.check_pseudowires(&mut errors);
         self.check_links(&mut errors);
         self.check_port_names(&mut errors);
         self.check_static_macs(&mut errors);

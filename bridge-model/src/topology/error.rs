@@ -203,6 +203,15 @@ site_errors! {
         message: ("{object}: transit is on, but only mode stp-transparent passes data between trunks"),
         help: ("{NEEDS_MODE}"),
         spot: FieldPath::of("transit"), other: None;
+    PseudowireUnfit {
+        object: ObjectRef,
+        /// The requirement that is not met.
+        need: String,
+    } = "pseudowire_unfit",
+        meaning: "`pseudowire` needs `transit` and at most two trunks. These must be on two hosts of one tunnel zone, and share no interface with the underlay.",
+        message: ("{object}: a pseudowire needs {need}"),
+        help: ("change that, or remove `pseudowire` from {object}"),
+        spot: FieldPath::of("pseudowire"), other: None;
     MirrorTaken {
         /// The mirrored port.
         object: ObjectRef,

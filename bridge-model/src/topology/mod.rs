@@ -30,6 +30,7 @@ mod objects;
 mod overlay;
 mod overlay_error;
 mod port_limits;
+mod pseudowire;
 mod rate_limit;
 mod seed;
 mod selector;
@@ -68,6 +69,7 @@ pub use overlay::{
 };
 pub use overlay_error::{FieldPath, OverlayError};
 pub use port_limits::{MacLimit, OverLimit, StormLimits, StormRate};
+pub use pseudowire::Pseudowire;
 pub use rate_limit::RateLimit;
 pub use seed::{InvalidSeed, Seed};
 pub use selector::{InvalidSelector, Selector};

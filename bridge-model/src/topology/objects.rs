@@ -182,6 +182,9 @@ site_keys! {
             .note("See [which to choose](../concepts.md#which-mode-to-choose).");
         /// In mode `stp-transparent`: data frames also pass from trunk to trunk.
         transit: bool = false => Key::new("transit", BOOL).note("They keep their tags.");
+        /// With `transit`, for two hosts with one trunk each: BPDUs and data pass between the trunks over the underlay.
+        pseudowire: bool = false => Key::new("pseudowire", BOOL)
+            .note("See [Two hosts, two switches](../redundancy/spanning-tree.md#two-hosts-two-switches).");
         /// The trunks send each other probes through the physical network. These find a silent switch port or a missing
         /// VLAN sooner than the gateways' claims do, and also between the trunks of one host. Not in mode `mlag`.
         trunk_probes: bool = false => Key::new("trunkProbes", BOOL)

@@ -10,6 +10,7 @@
 //! ```
 
 use std::fmt;
+use std::time::Duration;
 
 use super::bytes::{array, u16_at, u32_at};
 use super::ethernet::{Header, MIN_ETHER_TYPE};
@@ -19,6 +20,8 @@ use crate::types::{MacAddr, VlanId};
 const LLC: [u8; 3] = [0x42, 0x42, 0x03];
 const SNAP_LEN: usize = 8;
 const TOPOLOGY_CHANGE: u8 = 0x01;
+/// The port role in the flags of RSTP and MSTP; both bits are set for a designated port.
+const DESIGNATED: u8 = 0x0c;
 const CONFIG_LEN: usize = 35;
 const MST_FIXED_LEN: usize = 102;
 const MST_RECORD_LEN: usize = 16;
@@ -46,7 +49,7 @@ impl fmt::Display for BridgeIdentifier {
     }
 }
 
-/// The priority vector of a configuration BPDU of any version.
+/// The priority vector and timers of a configuration BPDU of any version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TreeVector {
     /// The root bridge according to the sender.
@@ -57,6 +60,10 @@ pub struct TreeVector {
     pub bridge: BridgeIdentifier,
     /// The sender's port ID.
     pub port: u16,
+    /// The sender takes its port for the designated one of the link.
+    pub is_designated: bool,
+    pub hello_time: Duration,
+    pub forward_delay: Duration,
 }
 
 /// A spanning tree message.
@@ -158,11 +165,16 @@ impl Bpdu {
         }
         let [flags] = array(message, 4).ok_or(truncated)?;
         let identifier = |offset| array(message, offset).map(u64::from_be_bytes);
+        let time =
+            |offset| u16_at(message, offset).map(|raw| Duration::from_secs(raw.into()) / 256);
         let tree = TreeVector {
             root: BridgeIdentifier(identifier(5).ok_or(truncated)?),
             root_path_cost: u32_at(message, 13).ok_or(truncated)?,
             bridge: BridgeIdentifier(identifier(17).ok_or(truncated)?),
             port: u16_at(message, 25).ok_or(truncated)?,
+            is_designated: kind == 0x00 || flags & DESIGNATED == DESIGNATED,
+            hello_time: time(31).ok_or(truncated)?,
+            forward_delay: time(33).ok_or(truncated)?,
         };
         let version = match (version, kind) {
             (_, 0x00) => Version::Stp,

@@ -13,6 +13,8 @@ pub const VXLAN_HEADER_LEN: usize = 8;
 pub const GRE_HEADER_LEN: usize = 8;
 /// The protocol type of Ethernet in GRE (RFC 7637 section 3.2).
 pub const GRE_ETHERNET: u16 = 0x6558;
+/// The VNI of host messages and pseudowires, which no bridge has.
+pub const VNI_OF_HOSTS: u32 = 0;
 /// Flag I: the VNI is valid.
 pub const VXLAN_FLAG_VNI: u8 = 0x08;
 /// Flag C of GRE: a checksum is present.

@@ -206,6 +206,9 @@ pub(super) const fn consumed(reason: PuntReason) -> &'static str {
         PuntReason::HostMessage => {
             "A message from another Sluice host on the underlay, such as a heartbeat."
         }
+        PuntReason::Pseudowire => {
+            "A packet of a pseudowire. The frame in it counts again, as received on the other host's trunk."
+        }
         PuntReason::Bfd => {
             "A BFD control packet of a tunnel peer: `sluice tunnels` shows the session."
         }

@@ -197,6 +197,7 @@ pub(crate) fn resources() -> Vec<Resource> {
         transit: true,
         trunk_probes: false,
         failover_without_witness: false,
+        pseudowire: false,
         admin: up,
         reserved: vec![ReservedPolicy {
             address: "01:80:c2:00:00:21".to_owned(),

@@ -24,6 +24,7 @@ use failover::gateway::Event;
 use failover::member::Overview;
 use failover::paths::{Health, Path, PathView};
 use failover::spof::lost_arbiters;
+use failover::transit::Drain;
 use proto::v1::ErrorReason;
 use protocols::lacp::{Data, Hold};
 use tokio::sync::{oneshot, watch};
@@ -368,10 +369,16 @@ impl Agent {
     }
 
     /// Takes MLAG links out of use once a drained host has handed over its flooding, and restores them when the drain
-    /// ends.
+    /// ends. Pseudowires follow the drain at once.
     fn update_drain_hold(&mut self, state: &Replicated) {
         let is_alone = self.leases.with_gateway(|gateway| gateway.claims().is_alone());
         let is_drained = self.is_drained(state) && !is_alone;
+        let me = state.members.by_name(&self.shared.host.name).map(|member| member.id);
+        *self.leases.drain.lock() = match state.preparing_drain {
+            _ if is_drained => Drain::Drained,
+            Some((member, index)) if Some(member) == me => Drain::Prepared(index),
+            _ => Drain::None,
+        };
         let is_quiet = is_drained && forwarding::link_count(&self.shared, &self.leases) == 0;
         self.idle_ticks = if is_quiet { self.idle_ticks.saturating_add(1) } else { 0 };
         // Wait first: other hosts keep sending to this host until all have learned of the new forwarder.

@@ -9,6 +9,7 @@ use bridge_model::replicated::ClusterId;
 use bridge_model::topology::Topology;
 use bridge_model::types::Revision;
 use failover::gateway::{Event, Host};
+use failover::transit;
 use proto::failure::Failure;
 use protocols::loop_detect::entering;
 
@@ -135,7 +136,7 @@ impl Control {
         self.compiler.release(&mut learning.released);
         let host = Host { topology: &topology, view: &self.view };
         self.failover.keeper.handle(Event::Publishing(image.epoch(), host));
-        self.transit.follow(&topology, &self.view, &interfaces, now);
+        self.transit.handle(now, &interfaces, transit::Event::Configured(host));
         let history = learning.learner.take_history();
         let refused = learning.learner.install(&image, &compiled.static_macs, now);
         self.publisher.publish(&image, began);
@@ -155,6 +156,9 @@ impl Control {
         }
         self.protection.configure(now, compiled.watched);
         self.trunk_probes.configure(now, Host { topology: &topology, view: &self.view });
+        if self.trunk_probes.prober.trunks().next().is_none() {
+            self.describe_trunks(now);
+        }
         for ((fid, _, mac), refusal) in refused {
             let bridge =
                 self.compiler.numbering.domain_of(fid).map(|(domain, _)| domain.owner().clone());

@@ -25,6 +25,7 @@ mod reuse;
 mod shared_lags;
 mod silent_lag_members;
 mod site_file;
+mod transit;
 mod trunk_probes;
 
 use std::collections::BTreeSet;
@@ -60,12 +61,13 @@ use self::shared_lags::SharedLags;
 use self::silent_lag_members::SilentLagMembers;
 use self::site_file::SiteFileDriver;
 pub use self::site_file::{EditCheck, SiteSource};
+use self::transit::TrunkCounts;
 use self::trunk_probes::TrunkProbes;
 use crate::drivers::dpdk_log::DpdkLog;
 use crate::drivers::failover::LeaseKeeper;
 use crate::drivers::protocols::{ProtocolHandle, Report};
 use crate::drivers::site_store::{Fingerprint, SiteStore};
-use crate::drivers::transit::Transit;
+use crate::drivers::transit::TransitDriver;
 use crate::state::Shared;
 use crate::state::events::Cause;
 
@@ -115,7 +117,7 @@ pub struct Parts {
     /// The fail-over state machine, which enforces leases on the workers.
     pub leases: Arc<LeaseKeeper>,
     /// Controls trunk-to-trunk forwarding.
-    pub transit: Transit,
+    pub transit: TransitDriver,
 }
 
 struct Control {
@@ -136,7 +138,8 @@ struct Control {
     shared_lags: SharedLags,
     silent_lag_members: SilentLagMembers,
     suppressing: Domains,
-    transit: Transit,
+    transit: TransitDriver,
+    trunk_counts: TrunkCounts,
     protocol: ProtocolHandle,
     housekeeping: Housekeeping,
     failover: FailoverDriver,
@@ -171,6 +174,7 @@ pub fn spawn(parts: Parts) -> std::io::Result<(ControlHandle, JoinHandle<Vec<Sto
         silent_lag_members: SilentLagMembers::default(),
         suppressing: Domains::default(),
         transit: parts.transit,
+        trunk_counts: TrunkCounts::default(),
         protocol: parts.protocol,
         housekeeping: Housekeeping::new(shared(), parts.dpdk_log),
         failover,
@@ -288,7 +292,7 @@ impl Control {
     fn tick(&mut self) {
         let now = self.shared.now();
         self.follow_punts(now);
-        self.transit.tick(&self.shared, &self.failover.keeper);
+        self.follow_transit(now);
         self.punts.take_samples(now, &self.compiler, &mut self.protection);
         self.follow_protection(now);
         self.follow_leases();
@@ -313,8 +317,12 @@ impl Control {
         let claims = &failover.keeper.claims;
         let scopes =
             punts.take_frames(now, view, &compiler.slots, protection, trunk_probes, claims);
-        for interface in punts.with_bpdu.drain(..) {
-            self.transit.record_bpdu(now, interface);
+        for bpdu in punts.bpdus.drain(..) {
+            let event = ::failover::transit::Event::Bpdu(bpdu.interface, &bpdu.bytes);
+            self.transit.handle(now, &self.shared.interfaces.all(), event);
+        }
+        if !punts.passed_on.is_empty() {
+            self.protocol.probe(std::mem::take(&mut punts.passed_on));
         }
         let Some(first) = scopes.first() else { return };
         // Per-VLAN spanning trees signal one change per VLAN. Changes that arrive together make one flush.

@@ -129,11 +129,10 @@ impl PortProtection {
         conditions.collect()
     }
 
-    /// Processes a received loop probe, from this host or another.
-    pub(super) fn take_probe(&mut self, now: Duration, frame: &PuntFrame) {
-        if let Err(why) = self.loops.frame(now, frame.interface, &frame.bytes) {
-            tracing::debug!(%why, "loop probe ignored");
-        }
+    /// Processes a received loop probe, from this host or another. Returns false if it is not of this cluster.
+    pub(super) fn take_probe(&mut self, now: Duration, frame: &PuntFrame) -> bool {
+        let taken = self.loops.frame(now, frame.interface, &frame.bytes);
+        taken.inspect_err(|why| tracing::debug!(%why, "loop probe ignored")).is_ok()
     }
 
     /// Processes a BPDU that arrived on the interface `binding`, if that is a trunk.

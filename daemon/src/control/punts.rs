@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use bridge_model::catalog::reason::{DropReason, PuntReason};
 use bridge_model::compile::{HostView, Scope};
-use bridge_model::topology::Binding;
-use bridge_model::types::{InterfaceId, Name};
+use bridge_model::types::Name;
 use fwd::counters::{CounterSlots, Owner, PortSlot};
 use fwd::{DropSample, PuntFrame};
 use protocols::stp::snoop::Snooper;
@@ -16,6 +15,7 @@ use super::compiler::Compiler;
 use super::protection::PortProtection;
 use super::trunk_probes::TrunkProbes;
 use crate::drivers::claims::Mailbox;
+use crate::drivers::protocols::Outgoing;
 use crate::drivers::trunk_frames;
 use crate::state::Shared;
 use crate::state::workers::ticks_as_time;
@@ -29,8 +29,10 @@ pub(super) struct Punts {
     frames: Vec<Consumer<PuntFrame>>,
     samples: Vec<Consumer<DropSample>>,
     snooper: Snooper,
-    /// The interfaces on which BPDUs have arrived. The caller of `take_frames` empties the list.
-    pub(super) with_bpdu: Vec<InterfaceId>,
+    /// The BPDUs that have arrived. The caller of `take_frames` empties this list and the next.
+    pub(super) bpdus: Vec<PuntFrame>,
+    /// The loop probes to send on, into or out of a pseudowire.
+    pub(super) passed_on: Vec<Outgoing>,
 }
 
 impl Punts {
@@ -39,7 +41,14 @@ impl Punts {
         frames: Vec<Consumer<PuntFrame>>,
         samples: Vec<Consumer<DropSample>>,
     ) -> Self {
-        Self { shared, frames, samples, snooper: Snooper::default(), with_bpdu: Vec::new() }
+        Self {
+            shared,
+            frames,
+            samples,
+            snooper: Snooper::default(),
+            bpdus: Vec::new(),
+            passed_on: Vec::new(),
+        }
     }
 
     /// Dispatches the control frames. Returns the scopes to flush because of spanning tree topology changes.
@@ -58,14 +67,18 @@ impl Punts {
                 let Ok(frame) = self.frames[worker].pop() else { break };
                 match frame.reason {
                     PuntReason::Bpdu | PuntReason::Pvst => {
-                        self.with_bpdu.push(frame.interface);
-                        let Some(interface) = view.interface(frame.interface) else { continue };
-                        let binding =
-                            Binding { host: view.host.clone(), interface: interface.name.clone() };
-                        protection.guard_trunk(now, &binding, &frame);
-                        trunk_probes.handle_bpdu(now, &binding);
-                        let (site, at) = (self.shared.site(), (&view.host, &interface.name));
+                        let site = self.shared.site();
+                        let Some(binding) = trunk_frames::binding(&site, frame.interface) else {
+                            continue;
+                        };
+                        // A BPDU from a pseudowire has met the guards on the other host.
+                        if binding.host == view.host {
+                            protection.guard_trunk(now, &binding, &frame);
+                            trunk_probes.handle_bpdu(now, &binding);
+                        }
+                        let at = (&binding.host, &binding.interface);
                         scopes.extend(self.snooper.frame(now, &site.topology, at, &frame.bytes));
+                        self.bpdus.push(frame);
                     }
                     PuntReason::Lldp => self.take_lldp(now, slots, &frame),
                     PuntReason::LoopProbe => {
@@ -73,8 +86,8 @@ impl Punts {
                         let is_taken = trunk_frames::open(&site, &frame).is_some_and(|opened| {
                             trunk_probes.handle_frame(now, &opened) || claims.receive_frame(&opened)
                         });
-                        if !is_taken {
-                            protection.take_probe(now, &frame);
+                        if !is_taken && protection.take_probe(now, &frame) {
+                            self.passed_on.extend(trunk_frames::pass_on(&site, &frame));
                         }
                     }
                     // Ignore these: a trunk without a LAG runs no LACP, and frames with the other punt reasons arrive
@@ -85,6 +98,7 @@ impl Punts {
                     | PuntReason::UnderlayMembership
                     | PuntReason::HostMessage
                     | PuntReason::Bfd
+                    | PuntReason::Pseudowire
                     | PuntReason::Fragment
                     | PuntReason::NeighborSuppressed => {}
                 }

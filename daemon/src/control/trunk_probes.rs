@@ -8,7 +8,7 @@ use std::time::Duration;
 use bridge_model::catalog::reason::{DropReason, PuntReason};
 use bridge_model::compile::Scope;
 use bridge_model::key::ClusterKey;
-use bridge_model::topology::{Binding, Kind, ObjectRef, RedundancyMode, Topology};
+use bridge_model::topology::{Binding, RedundancyMode, Topology};
 use bridge_model::types::{IndividualMac, Name, VlanId};
 use failover::claims::{Claim, Received};
 use failover::gateway::{self, Host};
@@ -20,7 +20,6 @@ use wire::probe::Envelope;
 use super::Control;
 use crate::drivers::failover::LeaseKeeper;
 use crate::drivers::trunk_frames::{self, Opened, links_here, slot_of, vlan_of};
-use crate::state::conditions::Condition;
 use crate::state::interface::Interface;
 use crate::state::{Shared, SiteView};
 
@@ -43,7 +42,7 @@ const OVERRUNS: [DropReason; 2] = [DropReason::BpduRateLimit, DropReason::PuntFu
 
 pub(super) struct TrunkProbes {
     shared: Arc<Shared>,
-    prober: Prober,
+    pub(super) prober: Prober,
     key: ClusterKey,
     /// Whether `key` is the cluster key. Until it is, only this host's trunks can verify each other's probes.
     is_key_shared: bool,
@@ -81,10 +80,6 @@ impl TrunkProbes {
 
     pub(super) fn configure(&mut self, now: Duration, host: Host<'_>) {
         self.prober.handle(now, Event::Configured(host));
-        if self.prober.trunks().next().is_none() {
-            let mut observed = self.shared.observed.lock();
-            (observed.trunk_probes, observed.continuity) = Default::default();
-        }
     }
 
     /// Processes a frame sent to the probe address. Returns false if it is not a trunk probe of this cluster.
@@ -108,34 +103,40 @@ impl TrunkProbes {
         }
     }
 
-    fn tick(&mut self, now: Duration, keeper: &LeaseKeeper) -> Vec<Action> {
+    /// Passes the current claims to the prober. Returns the trunks on which those of other hosts have arrived.
+    pub(super) fn take_claims(&mut self, now: Duration, keeper: &LeaseKeeper) -> Vec<Name> {
+        let mut trunks = Vec::new();
+        for (trunk, vid, received) in self.claims.drain(..) {
+            if keeper.with_gateway(|gateway| gateway.claims().is_current(&received)) {
+                let (site, claim) = (self.shared.site(), &received.claim);
+                self.prober.handle(now, Event::Claim(&trunk, vid, claim));
+                let port =
+                    site.topology.trunks.get(&trunk).filter(|_| claim.host != site.view.host);
+                trunks.extend(
+                    port.is_some_and(|one| claim.was_sent_in(&one.gateway_bridge, vid))
+                        .then_some(trunk),
+                );
+            }
+        }
+        trunks
+    }
+
+    /// Returns the actions of a round, if one was due.
+    fn tick(&mut self, now: Duration, keeper: &LeaseKeeper) -> Option<Vec<Action>> {
         for report in keeper.take_trunk_reports() {
             if self.is_key_shared {
                 self.prober.handle(now, Event::Report(report));
             }
         }
-        for (trunk, vid, received) in self.claims.drain(..) {
-            if keeper.with_gateway(|gateway| gateway.claims().is_current(&received)) {
-                self.prober.handle(now, Event::Claim(&trunk, vid, &received.claim));
-            }
-        }
         self.sample(now);
         if !self.prober.is_due(now) {
-            return Vec::new();
+            return None;
         }
         let site = self.shared.site();
         self.watch_suspect_vlans(now, &site);
         let counters = self.counters(&site);
         let readings = keeper.with_gateway(|gateway| self.prober.readings(gateway, counters));
-        let actions = self.prober.handle(now, Event::Round(&readings));
-        let conditions = self.prober.problems().into_iter().map(|(trunk, trouble)| {
-            let object = ObjectRef::new(Kind::Trunk, trunk).to_string();
-            Condition::new(trouble.reason(), object, trouble.to_string())
-        });
-        let found = (conditions.collect(), self.prober.continuity());
-        let mut observed = self.shared.observed.lock();
-        (observed.trunk_probes, observed.continuity) = found;
-        actions
+        Some(self.prober.handle(now, Event::Round(&readings)))
     }
 
     /// For each trunk that the prober suspects of a fault, inspects the last frame dropped as `trunk_standby` and
@@ -207,7 +208,12 @@ impl TrunkProbes {
     }
 
     /// The number of frames that a trunk has accepted in these VLANs.
-    fn frames_in(&self, site: &SiteView, trunk: &Name, vids: impl Iterator<Item = VlanId>) -> u64 {
+    pub(super) fn frames_in(
+        &self,
+        site: &SiteView,
+        trunk: &Name,
+        vids: impl Iterator<Item = VlanId>,
+    ) -> u64 {
         let Some(block) = site.slots.find_trunk(trunk) else { return 0 };
         let workers = &self.shared.workers;
         vids.flat_map(|vid| workers.iter().map(move |one| one.counters.vid(block, vid).rx.frames))
@@ -243,8 +249,10 @@ impl TrunkProbes {
 impl Control {
     /// Runs a round of trunk probes, if one is due.
     pub(super) fn follow_trunk_probes(&mut self, now: Duration) {
+        let Some(actions) = self.trunk_probes.tick(now, &self.failover.keeper) else { return };
+        self.describe_trunks(now);
         let mut frames = Vec::new();
-        for action in self.trunk_probes.tick(now, &self.failover.keeper) {
+        for action in actions {
             // Send probes before any report that refers to them, and before any compile.
             if !matches!(action, Action::Probe(..)) && !frames.is_empty() {
                 self.protocol.probe(std::mem::take(&mut frames));

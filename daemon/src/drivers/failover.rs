@@ -16,14 +16,16 @@ use failover::gateway::{Action, DeadlineSlot, Event, Gateway, Host, NEVER};
 use failover::member::{self, Report};
 use failover::probing;
 use failover::switchover::digest::FrameDigest;
+use failover::transit::{Drain, Hello};
 use failover::{Timing, Vids};
 use fwd::LiveState;
+use parking_lot::Mutex;
 use rte_rs::PriorityMutex;
 
 use crate::drivers::claims::Mailbox;
 use crate::state::Shared;
 
-/// Maximum number of host messages that wait for the protocol thread.
+/// Maximum number of host messages that wait for another thread.
 const MAX_OUTGOING: usize = 1024;
 
 /// Thread-safe handle of the gateway's fail-over state machine. It also stores the lease deadlines for the workers.
@@ -47,6 +49,10 @@ pub struct LeaseKeeper {
     protocols: OnceLock<Thread>,
     /// Queue of received claims, for the claims thread.
     pub claims: Mailbox,
+    /// The hellos of pseudowires with their source addresses, for the control thread.
+    pub hellos: Inbox<(IpAddr, Hello)>,
+    /// The progress of this host's drain, for the control thread.
+    pub drain: Mutex<Drain>,
 }
 
 impl LeaseKeeper {
@@ -70,6 +76,8 @@ impl LeaseKeeper {
             outgoing: Inbox::default(),
             protocols: OnceLock::new(),
             claims: Mailbox::default(),
+            hellos: Inbox::default(),
+            drain: Mutex::default(),
         }
     }
 
@@ -237,6 +245,10 @@ impl LeaseKeeper {
     /// Dispatches a host message, on the protocol thread. The message is untrusted: any device on the underlay can send
     /// one.
     pub fn receive_underlay(&self, from: IpAddr, payload: &[u8]) {
+        if let Some(hello) = Hello::parse(payload) {
+            self.hellos.offer((from, hello), MAX_OUTGOING);
+            return;
+        }
         if Claim::has_magic(payload) {
             return self.claims.receive_payload(Source::Underlay(from), payload);
         }

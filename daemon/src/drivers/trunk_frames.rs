@@ -1,6 +1,6 @@
 //! The frames that gateways send each other through a VLAN of their trunks: claims and trunk probes.
 
-use bridge_model::compile::probe_source;
+use bridge_model::compile::{Class, TaggedClasses, probe_source};
 use bridge_model::topology::{Binding, TrunkPort};
 use bridge_model::types::{InterfaceId, Name, VlanId, VlanTag};
 use fwd::PuntFrame;
@@ -29,6 +29,31 @@ pub fn open<'a>(site: &'a SiteView, frame: &'a PuntFrame) -> Option<Opened<'a>> 
     });
     let arrival = trunk.and_then(|trunk| Some((&trunk.name, vlan_of(trunk, &header)?)));
     Some(Opened { body: wire::probe::body(&frame.bytes, &header)?, arrival })
+}
+
+/// Returns the binding of a device or, for the virtual interface of a pseudowire, that of the other host's trunk.
+pub fn binding(site: &SiteView, id: InterfaceId) -> Option<Binding> {
+    if let Some(device) = site.view.interface(id) {
+        return Some(Binding { host: site.view.host.clone(), interface: device.name.clone() });
+    }
+    let wire =
+        site.topology.pseudowires(&site.view.host).into_iter().find(|one| one.interface() == id)?;
+    site.topology.links_of_trunk(wire.remote).first().cloned()
+}
+
+/// Passes a loop probe between a trunk and its pseudowire, if its VLAN only transits this host. The forwarder thus
+/// probes both trunks.
+pub fn pass_on(site: &SiteView, probe: &PuntFrame) -> Option<Outgoing> {
+    let trunk = site.topology.trunk_on(&binding(site, probe.interface)?)?;
+    site.topology.gateway_bridges.get(&trunk.gateway_bridge).filter(|one| one.pseudowire)?;
+    let vid = vlan_of(trunk, &Header::parse(&probe.bytes).ok()?)?;
+    let table = site.tables.interfaces.get(probe.interface.index())?;
+    let TaggedClasses::Trunk { classes, .. } = &table.tagged else { return None };
+    let Class::Forward { fid, .. } = classes.get(vid) else { return None };
+    site.tables.fids.get(fid.index()).filter(|domain| domain.is_transit)?;
+    let to = table.reserved.relay.iter().find(|to| to.vids.contains(vid))?;
+    let slot = slot_of(site, &site.tables.ports.get(to.port.index())?.name)?;
+    Some(Outgoing { interface: to.interface, slot, frame: probe.bytes.to_vec() })
 }
 
 /// Builds the frame that carries `body` in a VLAN of a trunk.

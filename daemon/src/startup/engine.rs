@@ -49,7 +49,7 @@ use crate::drivers::failover::LeaseKeeper;
 use crate::drivers::mac_learning::{self, LearnThread};
 use crate::drivers::protocols::{self, Facts, ProtocolHandle};
 use crate::drivers::site_store::SiteStore;
-use crate::drivers::transit::Transit;
+use crate::drivers::transit::TransitDriver;
 use crate::startup::exit::{Exit, FatalError};
 use crate::startup::initial_site::Loaded;
 use crate::startup::node_file;
@@ -333,8 +333,9 @@ fn assemble(
     let revision = loaded.revision.unwrap_or_default();
     install(&mut learner, &image, &compiled, clock.now());
 
-    let mut transit = Transit::new(links.clone());
-    transit.follow(&loaded.topology, &view, &interfaces.table, clock.now());
+    let mut transit = TransitDriver::new(random_seed()?, links.clone(), Arc::clone(learner.live()));
+    let host = failover::gateway::Host { topology: &loaded.topology, view: &view };
+    transit.handle(clock.now(), &interfaces.table, failover::transit::Event::Configured(host));
     let shares = interfaces.assignment.initial_ports();
     let (mailboxes, inputs) =
         WorkerInputs::all(shares, &image, &links, ticks_per_second, layout, node.idle_sleep);

@@ -438,6 +438,7 @@ pub fn owner_text(site: &SiteView, owner: &Owner) -> String {
     match owner {
         Owner::Unattributed => HOST.to_owned(),
         Owner::Interface(name) => format!("interfaces/{name}"),
+        Owner::Port(name) if site.topology.trunks.contains_key(name) => format!("trunks/{name}"),
         Owner::Port(name) => site
             .ports
             .iter()
@@ -446,7 +447,7 @@ pub fn owner_text(site: &SiteView, owner: &Owner) -> String {
     }
 }
 
-/// Formats the name of a port that is not a local trunk or access port. Tunnels (`@gw-b`) and underlay links (`%up0`)
+/// Formats the name of a port that is not a trunk or a local access port. Tunnels (`@gw-b`) and underlay links (`%up0`)
 /// keep their names. Any other port has been removed, and is shown as `ports/NAME`.
 fn other_text(name: &Name) -> String {
     if name.as_str().starts_with(['@', '%']) { name.to_string() } else { format!("ports/{name}") }

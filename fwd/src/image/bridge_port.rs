@@ -3,10 +3,10 @@
 use bridge_model::compile::{HostView, ISOLATED_GROUP, Redirect, TUNNEL_GROUP};
 use bridge_model::types::{InterfaceId, SegmentId, Tpid, VlanId, Vni};
 use wire::ethernet::{ADDRESSES_LEN, HEADER_LEN, has_tag_at};
-use wire::tunnel::Mark;
+use wire::tunnel::{Mark, VNI_OF_HOSTS};
 
 use super::{ClassEntry, WideClass};
-use crate::counters::{PortSlot, WITHOUT_LEASE};
+use crate::counters::{PortSlot, TxMeta, WITHOUT_LEASE};
 
 /// Describes how a frame is sent to a bridge port.
 #[derive(Clone, Copy, Debug)]
@@ -143,7 +143,14 @@ impl BridgePortImage {
         clamps: bool,
     ) -> Self {
         let counters = (slot.0 as u64) << 32;
-        Self { push: Push::tunnel(vni, clamps), interface: PEER | peer, group, counters }
+        Self { push: Push::tunnel(vni.get(), clamps), interface: PEER | peer, group, counters }
+    }
+
+    /// Returns the tunnel of a pseudowire to `peer`, with the counters of `tx_meta`.
+    pub(crate) const fn pseudowire(peer: u16, tx_meta: TxMeta) -> Self {
+        let counters =
+            (tx_meta.port().0 as u64) << 32 | (tx_meta.vid_counter() | WITHOUT_LEASE) as u64;
+        Self { push: Push::tunnel(VNI_OF_HOSTS, false), interface: PEER | peer, group: 0, counters }
     }
 
     /// Sets which frames from other tunnels may be redirected into this tunnel.
@@ -338,8 +345,8 @@ impl Push {
         }
     }
 
-    const fn tunnel(vni: Vni, clamps: bool) -> Self {
-        Self(vni.get() | (clamps as u32) << 24 | 3 << 30)
+    const fn tunnel(vni: u32, clamps: bool) -> Self {
+        Self(vni | (clamps as u32) << 24 | 3 << 30)
     }
 
     /// The VNI of a tunnel.

@@ -52,7 +52,7 @@ const MAX_FIDS: usize = 0x1_0000;
 /// Up to this many unreferenced bridge ports never trigger a full re-encoding.
 const TOLERATED_WASTE: usize = 256;
 
-/// The inputs that an image was built from. Workers read only the MLAG ports.
+/// The inputs that an image was built from. Workers read only the MLAG ports and the pseudowires.
 #[derive(Debug)]
 pub(super) struct Source {
     pub(super) tables: Tables,

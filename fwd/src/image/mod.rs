@@ -34,7 +34,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::catalog::reason::DropReason;
-use bridge_model::compile::{MacLimit, ReservedAction};
+use bridge_model::compile::{MacLimit, PseudowireTable, ReservedAction};
 use bridge_model::topology::MacPolicy;
 use bridge_model::types::{BridgePortId, Epoch, Fid, InterfaceId, SegmentId};
 use wire::tunnel::Mark;
@@ -310,6 +310,10 @@ impl Image {
     /// Returns the [MLAG ports](bridge_model::compile::FidTable::mlag_ports) of a learning domain.
     pub(crate) fn mlag_ports(&self, fid: Fid) -> &[(BridgePortId, Option<BridgePortId>)] {
         self.source.tables.fids.get(fid.index()).map_or(&[], |table| &table.mlag_ports)
+    }
+
+    pub(crate) fn pseudowires(&self) -> &[PseudowireTable] {
+        &self.source.tables.pseudowires
     }
 
     /// Returns the index of a bridge port's egress storm limits; 0 is none.

@@ -271,6 +271,7 @@ impl<I: Io> PuntStage<'_, I> {
                         origin,
                     );
                 }
+                Punted::Pseudowire(carried) => self.egress.unwrap_carried(frame, carried, origin),
                 Punted::Packet(reason, link) => {
                     decap::punt_packet(self.egress, self.io, frame, reason, link, rx_meta, origin);
                 }

@@ -24,6 +24,7 @@
 //! * [`police`]: rate limits, before stage 3 and after stage 4;
 //! * [`mlag`]: unicast from external VTEPs into an MLAG, after stage 4;
 //! * [`failover`]: copies and samples of frames during a switchover or after a takeover;
+//! * [`pseudowire`]: the virtual interface of another host's trunk, before stage 1 and after stage 5;
 //! * [`tso`]: a separate entry point for frames with a pending offload;
 //! * [`scratch`] and [`lanes`]: the per-burst columns that the stages share, and vector loops over them.
 //!
@@ -44,6 +45,7 @@ mod parse;
 mod payloads;
 mod police;
 mod port_security;
+mod pseudowire;
 mod rewrite;
 mod scratch;
 mod tso;
@@ -72,6 +74,7 @@ pub(crate) use encap::{Fragmenter, encap_for_peer, flow_of};
 pub(crate) use lookup::{Destination, Source, check_source, destination, lookup_request};
 pub(crate) use mlag::tunnel_to_df;
 pub(crate) use parse::{Admission, Control, Parsed, RxMeta, admit};
+pub(crate) use pseudowire::{Carried, check_gate, tunnel_behind};
 pub(crate) use rewrite::{fits, rewrite};
 
 use burst::BurstJob;
@@ -143,7 +146,7 @@ impl<F: Frame> Worker<F> {
             isa: parts.isa,
             now: 0,
         };
-        worker.egress.taps.update(&worker.receiver.current.image);
+        worker.share_image();
         worker
     }
 
@@ -157,9 +160,17 @@ impl<F: Frame> Worker<F> {
     #[inline(never)]
     fn install_image(&mut self) -> bool {
         self.egress.taps.release_image();
+        self.egress.pseudowires.image = None;
         let has_changed = self.receiver.install();
-        self.egress.taps.update(&self.receiver.current.image);
+        self.share_image();
         has_changed
+    }
+
+    fn share_image(&mut self) {
+        let image = &self.receiver.current.image;
+        self.egress.taps.update(image);
+        self.egress.pseudowires.image =
+            (!image.pseudowires().is_empty()).then(|| Arc::clone(image));
     }
 
     /// The generation of the image that this worker runs.
@@ -204,6 +215,9 @@ impl<F: Frame> Worker<F> {
         };
         let pause = self.isa.run(job);
         io.stage_done(Stage::Rewrite);
+        if !self.egress.pseudowires.received.is_empty() {
+            self.receive_carried(io, now);
+        }
         pause
     }
 

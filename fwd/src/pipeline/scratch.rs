@@ -8,6 +8,7 @@ use bridge_model::types::{InterfaceId, UnderlayId};
 use super::encap::Flow;
 use super::lanes::{Lanes, all_equal, fill, fold};
 use super::parse::{Control, Parsed, RxMeta, Selector};
+use super::pseudowire::Carried;
 use crate::counters::TxMeta;
 use crate::frame::BURST;
 use crate::image::{ClassEntry, WideBridgePort, WideClass};
@@ -20,6 +21,8 @@ pub(super) enum Punted {
     Control(Control),
     /// A packet of an underlay protocol.
     Packet(PuntReason, UnderlayId),
+    /// A packet of a pseudowire.
+    Pseudowire(Carried),
 }
 
 /// Mask of a MAC address in a word.

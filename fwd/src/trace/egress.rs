@@ -9,7 +9,9 @@ use crate::counters::TxMeta;
 use crate::frame::Frame as _;
 use crate::heap::HeapFrame;
 use crate::image::{BridgePortImage, Image, LagImage};
-use crate::pipeline::{Fragmenter, RxMeta, encap_for_peer, fits, flow_of, rewrite};
+use crate::pipeline::{
+    Fragmenter, RxMeta, check_gate, encap_for_peer, fits, flow_of, rewrite, tunnel_behind,
+};
 
 /// A traced frame at the egress stage.
 #[derive(Clone, Copy)]
@@ -63,13 +65,18 @@ impl EgressTrace<'_, '_> {
 
     fn local(&self, to: &BridgePortImage) -> Copy {
         let (mut frame, pop) = (HeapFrame::new(self.frame), self.rx_meta.pop());
-        let needs_lease = TxMeta::new(to.counters(), 0).needs_lease();
+        let tx_meta = TxMeta::new(to.counters(), 0);
         let frames = if !fits(&frame, pop, to) {
             Err(DropReason::MtuExceeded)
         } else if !rewrite(&mut frame, pop, self.rx_meta.tci(), to) {
             Err(DropReason::NoBuffer)
-        } else if needs_lease && self.now >= self.image.live.lease(to.interface()) {
+        } else if tx_meta.needs_lease() && self.now >= self.image.live.lease(to.interface()) {
             Err(DropReason::TrunkStandby)
+        } else if let Some((tunnel, mark)) = tunnel_behind(self.image, to.interface(), tx_meta) {
+            let (frame, rx_meta) = (frame.bytes(), RxMeta::default());
+            let copy = EgressTrace { frame, rx_meta, mark, ..*self }.tunnelled(&tunnel);
+            let gate = check_gate(self.image, to.interface(), frame, self.now);
+            return Copy { frames: gate.and(copy.frames), ..copy };
         } else {
             Ok(vec![frame.bytes().to_vec()])
         };

@@ -46,6 +46,8 @@ pub enum Step {
         /// The inner frame.
         inner: Vec<u8>,
     },
+    /// The frame is a packet of a pseudowire. Later steps concern the inner frame, on the virtual interface.
+    Pseudowire { inner: Vec<u8> },
     /// The frame is classified to a learning domain.
     Classified {
         fid: Fid,
@@ -158,7 +160,7 @@ pub enum Route {
     Tunnel {
         /// The remote peer. A number beyond the host's peers denotes the VNI's flood group.
         peer: PeerId,
-        /// The VNI, or the key of GRE.
+        /// The VNI, or the key of GRE; 0 for a pseudowire.
         vni: u32,
     },
 }

@@ -13,6 +13,7 @@ mod limits;
 mod mac_policy;
 mod overlay;
 mod port_modes;
+mod pseudowire;
 mod rate_limits;
 mod reserved;
 mod source_guard;

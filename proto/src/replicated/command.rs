@@ -78,6 +78,7 @@ impl From<&Action> for Wire {
             }
             Action::Rotate(step) => Self::Rotate((&**step).into()),
             Action::Undrain(id) => Self::Undrain(cluster::Undrain { id: id.0 }),
+            Action::PrepareDrain(id) => Self::PrepareDrain(id.0),
             Action::Drill { member, gateway } => Self::Drill(cluster::Drill {
                 id: member.0,
                 gateway_bridge: gateway.as_ref().map(ToString::to_string).unwrap_or_default(),
@@ -158,6 +159,7 @@ fn action(path: &str, version: u32, wire: &Wire) -> Read<Action> {
         Wire::Drain(wire) => Action::Drain { member: NodeId(wire.id), forced: wire.forced },
         Wire::Rotate(wire) => Action::Rotate(Box::new(rotation::step(&at("rotate"), wire)?)),
         Wire::Undrain(wire) => Action::Undrain(NodeId(wire.id)),
+        Wire::PrepareDrain(id) => Action::PrepareDrain(NodeId(*id)),
         Wire::Drill(wire) => Action::Drill {
             member: NodeId(wire.id),
             gateway: optional_name(&at("drill.gateway_bridge"), &wire.gateway_bridge)?,

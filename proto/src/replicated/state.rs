@@ -76,6 +76,8 @@ impl From<&Replicated> for cluster::State {
             drained: state.drained.iter().map(drained_to_wire).collect(),
             drill: state.drill.as_ref().map(drill_to_wire),
             authorities: cas_to_wire(&state.ca_state),
+            preparing_drain: state.preparing_drain.map(|(member, _)| member.0),
+            preparing_drain_index: state.preparing_drain.map_or(0, |(_, index)| index),
             drill_index: state.drill.as_ref().map_or(0, |drill| drill.index),
         }
     }
@@ -173,6 +175,9 @@ pub fn state(path: &str, message: &cluster::State) -> Read<Replicated> {
         },
         drained: message.drained.iter().map(drained).collect(),
         ca_state: Arc::new(decode_cas(&at("authorities"), message.authorities.as_ref())?),
+        preparing_drain: message
+            .preparing_drain
+            .map(|id| (NodeId(id), message.preparing_drain_index)),
         drill: match &message.drill {
             None => None,
             Some(wire) => Some(drill(&at("drill"), wire, message.drill_index)?),

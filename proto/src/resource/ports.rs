@@ -47,6 +47,7 @@ impl From<&GatewayBridge> for v1::GatewayBridge {
             transit: gateway.transit,
             trunk_probes: gateway.trunk_probes,
             failover_without_witness: gateway.failover_without_witness,
+            pseudowire: gateway.pseudowire,
             admin: admin(gateway.admin),
             reserved: reserved.collect(),
         }
@@ -199,6 +200,7 @@ pub fn gateway_bridge(path: &str, id: Name, gateway: &v1::GatewayBridge) -> Read
         transit: gateway.transit,
         trunk_probes: gateway.trunk_probes,
         failover_without_witness: gateway.failover_without_witness,
+        pseudowire: gateway.pseudowire,
         admin: admin_state(&at("admin"), gateway.admin)?,
         name: id,
         reserved: BTreeMap::new(),

@@ -161,12 +161,19 @@ fn gateway_bridge() -> impl Strategy<Value = GatewayBridge> {
     let modes = [RedundancyMode::Lease, RedundancyMode::StpTransparent, RedundancyMode::Mlag];
     let policies = select(&[ReservedPolicy::Pass, ReservedPolicy::Drop][..]);
     let reserved = btree_map(any::<[u8; 6]>().prop_map(MacAddr::new), policies, 0..3);
-    (name(), select(modes.to_vec()), any::<[bool; 3]>(), admin(), reserved).prop_map(
-        |(name, mode, [transit, trunk_probes, failover_without_witness], admin, reserved)| {
+    (name(), select(modes.to_vec()), any::<[bool; 4]>(), admin(), reserved).prop_map(
+        |(
+            name,
+            mode,
+            [transit, pseudowire, trunk_probes, failover_without_witness],
+            admin,
+            reserved,
+        )| {
             GatewayBridge {
                 name,
                 mode,
                 transit,
+                pseudowire,
                 trunk_probes,
                 failover_without_witness,
                 admin,

@@ -84,7 +84,7 @@ impl Transmitter {
 
 impl Claim {
     /// Whether this copy of the claim was sent into a trunk of `segment`, in this VLAN.
-    pub(crate) fn was_sent_in(&self, segment: &Name, vid: VlanId) -> bool {
+    pub fn was_sent_in(&self, segment: &Name, vid: VlanId) -> bool {
         self.segment == name_digest(segment) && self.overlay.vid == Some(vid)
     }
 

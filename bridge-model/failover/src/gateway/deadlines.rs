@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bridge_model::compile::{Basis, Leases, forwarder_table};
-use bridge_model::topology::{RedundancyMode, VlanSet};
+use bridge_model::topology::{Pseudowire, RedundancyMode, VlanSet};
 use bridge_model::types::{InterfaceId, Name};
 
 use super::eligibility::is_usable;
@@ -43,13 +43,17 @@ impl TrunkRows {
     /// Reads the forwarder table for each trunk of `host`.
     pub(super) fn of_all(host @ Host { topology, view }: Host<'_>) -> Vec<Self> {
         let (mut all, mut table) = (Vec::new(), None);
+        let wires = topology.pseudowires(&view.host);
         for trunk in topology.trunks.values() {
             let here = topology.links_of_trunk(trunk).iter().filter(|link| link.host == view.host);
-            let interfaces: Vec<_> =
+            let mut interfaces: Vec<_> =
                 here.filter_map(|link| view.interface_id(&link.interface)).collect();
             if interfaces.is_empty() {
                 continue;
             }
+            interfaces.extend(
+                wires.iter().filter(|one| one.local.name == trunk.name).map(Pseudowire::interface),
+            );
             let segment = &trunk.gateway_bridge;
             let gateway = topology.gateway_bridges.get(segment);
             let is_mlag = gateway.is_some_and(|gateway| gateway.mode == RedundancyMode::Mlag);

@@ -17,6 +17,8 @@ pub struct Continuity {
     pub blocked: VlanSet,
     /// Frames are lost between this trunk and another, and nothing shows which is at fault.
     pub doubtful: VlanSet,
+    /// BPDUs cross the trunk's pseudowire, so the tree may have blocked either trunk. Overlaps the other sets.
+    pub joined: VlanSet,
 }
 
 impl Continuity {

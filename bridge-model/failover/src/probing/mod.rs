@@ -145,6 +145,7 @@ pub struct Prober {
     /// Indexed by [`Signal`].
     rounds: [Rounds; 2],
     endpoints: Vec<Endpoint>,
+    joined: BTreeSet<Name>,
     /// The withdrawals and faults that were last reported to the caller.
     withdrawn: Withdrawn,
     faults: Faults,
@@ -160,6 +161,7 @@ impl Prober {
             host,
             rounds,
             endpoints: Vec::new(),
+            joined: BTreeSet::new(),
             withdrawn: Withdrawn::default(),
             faults: Faults::new(),
         }
@@ -181,6 +183,12 @@ impl Prober {
             Event::Round(readings) => return self.round(now, readings),
         }
         Vec::new()
+    }
+
+    /// Exempts the gateway bridges whose pseudowire passes data, from the next [`Event::Configured`] on. Their trunks
+    /// are the ends of one cable, so the tree lets no signal pass between them.
+    pub fn set_joined(&mut self, gateways: BTreeSet<Name>) {
+        self.joined = gateways;
     }
 
     /// Whether [`Event::Round`] is due.
@@ -249,7 +257,9 @@ impl Prober {
 
     fn configure(&mut self, host: Host<'_>) {
         let mut before = std::mem::take(&mut self.endpoints);
-        for plan in site::plans(host) {
+        for plan in
+            site::plans(host).into_iter().filter(|one| !self.joined.contains(&one.gateway_bridge))
+        {
             self.endpoints.push(match before.iter().position(|one| one.plan.name == plan.name) {
                 Some(at) => before.swap_remove(at).with_plan(plan),
                 None => Endpoint::new(plan),

@@ -10,7 +10,7 @@ use crate::assignment::{Assignment, Assignments, DfPair};
 use crate::catalog::reason::DropReason;
 use crate::election;
 use crate::reuse::Quarantine;
-use crate::topology::{LinkAttachment, LinkKey, Topology, TrunkPort, VlanSet};
+use crate::topology::{LinkAttachment, LinkKey, Pseudowire, Topology, TrunkPort, VlanSet};
 use crate::types::{InterfaceId, MacAddr, Name, NodeId, VlanId};
 
 /// Whether a device has carrier.
@@ -167,7 +167,7 @@ impl Leases {
 
 impl HostView {
     /// Maximum number of interfaces on a host.
-    pub const INTERFACES_MAX: usize = 2048;
+    pub const INTERFACES_MAX: usize = Pseudowire::FIRST_INTERFACE as usize;
     /// Maximum number of LAGs that carry a trunk or an underlay link of one host.
     pub const LAGS_MAX: usize = 256;
     /// Maximum number of tunnel peers of one host. A peer ID has 15 bits in the data plane.

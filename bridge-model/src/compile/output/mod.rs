@@ -24,7 +24,7 @@ pub use learning_domains::{FidTable, RateLimitTable};
 pub(super) use loop_probes::BridgePorts;
 pub use loop_probes::{NameHash, ProbedBridgePort, ProbedPort, probe_source};
 pub use notes::{Hosts, Note, TransitGap, TransitGaps};
-pub use ports::{LagTable, MirrorTable, PortTable};
+pub use ports::{LagTable, MirrorTable, PortTable, PseudowireTable};
 pub use reserved::{Relay, ReservedAction, ReservedTable};
 pub use standby::{FailedOver, Standby};
 pub use switchover::{SwitchoverRole, SwitchoverTable};

@@ -1,8 +1,8 @@
-//! The tables of ports, with their limits, LAGs and mirrors.
+//! The tables of ports, with their limits, LAGs, mirrors and pseudowires.
 
 use crate::lacp::GroupConfig;
 use crate::topology::{Direction, MacLimit, StormLimits};
-use crate::types::{InterfaceId, Name, PortId};
+use crate::types::{InterfaceId, Name, PeerId, PortId};
 
 /// A port: the unit that has a name, counters and limits.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,4 +48,13 @@ pub struct MirrorTable {
     pub direction: Direction,
     /// The interface that sends the copies. No port is bound to it.
     pub to: InterfaceId,
+}
+
+/// The tunnel behind the virtual interface of another host's trunk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PseudowireTable {
+    pub interface: InterfaceId,
+    pub peer: PeerId,
+    /// The byte beside VNI 0.
+    pub label: u8,
 }

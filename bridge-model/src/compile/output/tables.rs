@@ -13,7 +13,7 @@
 use super::bridge_ports::BridgePortRoute;
 use super::interfaces::{Class, InterfaceTable, TaggedClasses, TransitClasses, VidClasses};
 use super::learning_domains::FidTable;
-use super::ports::{LagTable, MirrorTable, PortTable};
+use super::ports::{LagTable, MirrorTable, PortTable, PseudowireTable};
 use super::standby::{FailedOver, Standby};
 use super::switchover::SwitchoverTable;
 use super::underlay::{UnderlayLinkTable, UnderlayTable};
@@ -42,6 +42,8 @@ pub struct Tables {
     pub switchovers: Vec<SwitchoverTable>,
     /// The ports whose frames are copied to an interface.
     pub mirrors: Vec<MirrorTable>,
+    /// The pseudowires. Their virtual interfaces are in `interfaces`, behind vacant slots for all other devices.
+    pub pseudowires: Vec<PseudowireTable>,
 }
 
 impl Tables {
@@ -66,6 +68,8 @@ impl Tables {
     #[must_use]
     pub fn failed_over(&self, failed_over: &FailedOver) -> Self {
         let mut tables = self.clone();
+        let ports = self.interfaces.iter().enumerate();
+        let ports: Vec<_> = ports.filter_map(|(at, one)| Some((at, one.tagged_port?))).collect();
         for (fid, before) in (0..=u16::MAX).map(Fid).zip(self.fids.iter()) {
             for standby in before.standby.iter().filter(|one| failed_over.covers(one)) {
                 let table = &mut tables.fids[fid.index()];
@@ -74,9 +78,8 @@ impl Tables {
                     continue;
                 };
                 table.flood.insert(0, standby.id);
-                let interfaces = tables.interfaces.iter_mut();
-                for interface in interfaces.filter(|one| one.tagged_port == Some(port)) {
-                    interface.take_over(fid, standby);
+                for (at, _) in ports.iter().filter(|(_, of)| *of == port) {
+                    tables.interfaces[*at].take_over(fid, standby);
                 }
             }
         }

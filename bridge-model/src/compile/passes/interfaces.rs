@@ -39,12 +39,12 @@ pub(crate) fn update(
         .collect();
     let accesses: BTreeMap<InterfaceId, _> =
         local.accesses.iter().map(|access| (access.interface, access)).collect();
-    let ids = (0_u16..).map(InterfaceId);
+    let vacant = InterfaceView::VACANT;
     let builder = Builder { local, numbering, classes, lease: Lease::Valid };
-    for (view, id) in local.view.interfaces.iter().zip(ids) {
+    for id in (0_u16..).map(InterfaceId).take(local.interface_count()) {
         let ports =
             Ports { id, trunk: trunks.get(&id).copied(), access: accesses.get(&id).copied() };
-        let table = builder.interface(view, ports);
+        let table = builder.interface(local.interface(id).unwrap_or(&vacant), ports);
         match tables.get_mut(id.index()) {
             // Keep the old table: shared data is faster for readers to compare.
             Some(old) if *old == table => {}

@@ -8,10 +8,7 @@ use crate::types::{InterfaceId, MacAddr, Tpid};
 /// from trunk to trunk are not probed: the physical network must prevent their loops.
 pub(crate) fn build(local: &Local<'_>, previous: &[ProbedPort]) -> Vec<ProbedPort> {
     let mac = |interface: InterfaceId| {
-        local
-            .view
-            .interface(interface)
-            .map_or(MacAddr::ZERO, |interface| probe_source(interface.mac))
+        local.interface(interface).map_or(MacAddr::ZERO, |interface| probe_source(interface.mac))
     };
     let trunks = local.trunks.iter().filter(|trunk| trunk.is_up).map(|trunk| ProbedPort {
         port: trunk.trunk.name.clone(),
@@ -69,7 +66,8 @@ fn bridge_ports(local: &Local<'_>, trunk: &LocalTrunk<'_>, previous: &[ProbedPor
             inner_vid: link.key.inner_vid,
             bridge: NameHash::of(&link.bridge),
             segment: Some(NameHash::of_segment(&link.key)),
-            transits: trunk.gateway.transits(),
+            // A ring through a pseudowire stops the pseudowire, which leaves each host its trunk.
+            transits: trunk.gateway.transits() && !trunk.gateway.pseudowire,
             takes_tags: false,
             is_open,
         };

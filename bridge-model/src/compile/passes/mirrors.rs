@@ -11,7 +11,9 @@ pub(crate) fn build(
     numbering: &Numbering,
     notes: &mut Vec<Note>,
 ) -> Vec<MirrorTable> {
-    let trunks = local.trunks.iter().map(|it| (Kind::Trunk, &it.trunk.name, &it.trunk.mirror));
+    // The trunk behind a pseudowire is mirrored by its own host.
+    let trunks = local.trunks.iter().filter(|it| local.view.interface(it.interface).is_some());
+    let trunks = trunks.map(|it| (Kind::Trunk, &it.trunk.name, &it.trunk.mirror));
     let accesses =
         local.accesses.iter().map(|it| (Kind::AccessPort, &it.port.name, &it.port.mirror));
     let mut mirrors = Vec::new();

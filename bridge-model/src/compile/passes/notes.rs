@@ -88,6 +88,9 @@ impl Local<'_> {
     fn note_single_stp_host(&self, gateway: &GatewayBridge) -> Option<Note> {
         let tree =
             self.df_roles.stp_election(&gateway.name).filter(|tree| !tree.others.is_empty())?;
+        if gateway.pseudowire && tree.unforwarded.is_empty() {
+            return None;
+        }
         let is_in_gateway =
             |local: &LocalTrunk<'_>| local.is_up && local.gateway.name == gateway.name;
         self.trunks.iter().any(is_in_gateway).then(|| Note::TreeOnOneHost {

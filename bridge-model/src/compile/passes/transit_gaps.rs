@@ -81,7 +81,7 @@ fn untagged(trunks: &[&LocalTrunk<'_>], common: &VlanSet) -> Option<TransitGap> 
 
 fn mtu(local: &Local<'_>, trunks: &[&LocalTrunk<'_>]) -> Option<TransitGap> {
     let interfaces = trunks.iter().flat_map(|trunk| &trunk.interfaces);
-    let mtus = interfaces.filter_map(|id| local.view.interface(*id)).map(|view| view.mtu);
+    let mtus = interfaces.filter_map(|id| local.interface(*id)).map(|view| view.mtu);
     mtus.clone().min().filter(|_| differ(mtus)).map(TransitGap::Mtu)
 }
 

@@ -7,17 +7,17 @@ use super::recompile_extent::Extent;
 use super::underlay_paths::Underlay;
 use crate::catalog::reason::DropReason;
 use crate::compile::failover::DfRoles;
-use crate::compile::input::{Blocked, HostView, Link};
+use crate::compile::input::{Blocked, HostView, InterfaceView, Link};
 use crate::compile::numbering::Domain;
-use crate::compile::output::Note;
+use crate::compile::output::{Note, PseudowireTable};
 use crate::topology::{
     AccessPort, Binding, Bridge, GatewayBridge, Index, Kind, Lag, LinkKey, ObjectRef,
     RedundancyMode, Topology, TrunkPort, VlanLink, VlanSet,
 };
 use crate::types::{InterfaceId, Name, PeerId, SegmentId, SharedMap, VlanId};
 
-/// A trunk bound to an interface or a LAG of this host.
-#[derive(Debug)]
+/// A trunk bound to an interface or a LAG of this host, or reached through a pseudowire.
+#[derive(Clone, Debug)]
 pub(crate) struct LocalTrunk<'a> {
     pub(crate) trunk: &'a TrunkPort,
     pub(crate) gateway: &'a GatewayBridge,
@@ -89,6 +89,8 @@ pub(crate) struct Local<'a> {
     pub(crate) view: &'a HostView,
     /// This host's trunks, sorted by name.
     pub(crate) trunks: Vec<LocalTrunk<'a>>,
+    /// The pseudowires, each with its virtual interface.
+    pub(crate) pseudowires: Vec<(PseudowireTable, InterfaceView)>,
     /// This host's access ports, sorted by name.
     pub(crate) accesses: Vec<LocalAccess<'a>>,
     /// Underlay links, peers and the paths to them.
@@ -118,6 +120,7 @@ impl<'a> Local<'a> {
             view,
             trunks: Vec::new(),
             accesses: Vec::new(),
+            pseudowires: Vec::new(),
             underlay,
             df_roles: DfRoles::new(topology, view),
             index: topology.index(),
@@ -188,6 +191,7 @@ impl<'a> Local<'a> {
                 });
             }
         }
+        local.add_pseudowires();
         local.add_links();
         local.elect(elected);
         local
@@ -372,7 +376,7 @@ impl<'a> Local<'a> {
 
     /// Maps each local port to its binding: the name of its interface or LAG, or the address of a peer.
     pub(crate) fn bindings(&self) -> SharedMap<Name, String> {
-        let named = |id| self.view.interface(id).map(|interface| interface.name.to_string());
+        let named = |id| self.interface(id).map(|interface| interface.name.to_string());
         let trunks = self.trunks.iter().map(|local| {
             let lag = local.lag.map(|lag| ObjectRef::new(Kind::Lag, &lag.name).to_string());
             (&local.trunk.name, lag.or_else(|| named(local.interface)))

@@ -3,6 +3,7 @@
 //! The result is a [`Local`], which every pass reads.
 
 mod local_ports;
+mod pseudowires;
 mod recompile_extent;
 mod underlay_paths;
 

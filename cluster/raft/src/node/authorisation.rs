@@ -81,6 +81,7 @@ fn may_propose(from: NodeId, role: Option<MemberRole>, action: &Action) -> bool 
         | Action::Grant(_)
         | Action::Drain { .. }
         | Action::Undrain(_)
+        | Action::PrepareDrain(_)
         | Action::Drill { .. } => role.is_some_and(MemberRole::may_vote),
     }
 }

@@ -9,9 +9,9 @@ use bridge_model::replicated::{
 };
 use bridge_model::topology::VlanSet;
 use bridge_model::types::Name;
-use failover::Timing;
 use failover::coverage::{Leg, LegState, VlanState, VlanVerdict};
 use failover::member::Failed;
+use failover::{Timing, transit};
 use proto::failure::Failure;
 use proto::limits::AWAITED_KEY;
 use proto::replicated::timestamp;
@@ -46,6 +46,7 @@ pub(super) async fn drain(
     }
     if !request.force {
         let forced = ", or use --force to accept that these VLANs stop";
+        release_pseudowires(backend, &state, &member, &author, forced).await?;
         check_redundancy(backend, &state, &member, forced).await?;
     }
     let unforwarded = unforwarded_without(backend, &state, &member);
@@ -109,6 +110,41 @@ pub(super) async fn drain(
     }
     let forwarded_vlans = if is_quiet { 0 } else { forwarded(backend, name).max(1) };
     Ok(v1::DrainHostResponse { name: name.to_string(), drain: drain(), forwarded_vlans, notes })
+}
+
+/// Cuts the pseudowires of `host`, and fails until the other gateway's own trunk passes frames. While BPDUs cross a
+/// pseudowire, the tree may keep that trunk blocked.
+async fn release_pseudowires(
+    backend: &dyn Backend,
+    state: &Replicated,
+    host: &Member,
+    author: &Author,
+    or: &str,
+) -> Result<(), Failure> {
+    let wires = state.topology.pseudowires(&host.name);
+    if wires.is_empty()
+        || state.drained.contains_key(&host.id)
+        || !unforwarded_without(backend, state, host).is_empty()
+    {
+        return Ok(());
+    }
+    backend.propose(Action::PrepareDrain(host.id), author.clone(), None).await?;
+    let deadline = Instant::now() + Timing::BACKUP_READY;
+    loop {
+        let coverage = verdicts::current(backend, state);
+        let obstacle = wires.iter().find_map(|wire| {
+            let verdicts = coverage.verdicts.iter().filter(|one| one.gateway == wire.gateway.name);
+            let legs: Vec<&Leg> = verdicts.flat_map(|one| &one.legs).collect();
+            Some((wire.gateway, transit::drain_obstacle(wire, &legs)?))
+        });
+        let Some((gateway, why)) = obstacle else { return Ok(()) };
+        if Instant::now() >= deadline {
+            let vlans = coverage.vlans(|one| one.gateway == gateway.name);
+            let failure = refusal(host, "servers could lose", &vlans, &format!("{why}{or}"));
+            return Err(failure.with(AWAITED_KEY, &"spanning tree"));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
 }
 
 /// Waits until the `moved` VLANs pass again. Returns a note if some do not by the `deadline`.

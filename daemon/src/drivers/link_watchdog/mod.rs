@@ -30,14 +30,14 @@ use bridge_model::compile::Link;
 use bridge_model::text::Readable;
 use bridge_model::topology::Lag;
 use bridge_model::types::InterfaceId;
-use failover::Timing;
+use failover::gateway::Host;
+use failover::{Timing, transit};
 use nix::sched::{sched_getaffinity, sched_setaffinity};
 use nix::sys::signal::{SigSet, Signal};
 use nix::unistd::Pid;
 use rte_rs::KernelLink;
 
 use crate::drivers::failover::LeaseKeeper;
-use crate::drivers::transit;
 use crate::state::Shared;
 use crate::state::interface::Interface;
 use channel::{Channel, Received};
@@ -92,7 +92,7 @@ impl Trunks {
             ..WatchedLinks::default()
         };
         let (mut nics, mut connected) = (kernel.clone(), BTreeSet::new());
-        let transit = transit::members(&site.topology, &site.view);
+        let transit = transit::members(Host { topology: &site.topology, view: &site.view });
         for trunk in site.topology.trunks.values().filter(|trunk| trunk.admin.is_up()) {
             let hosts = site.topology.lag_of_trunk(trunk).map(Lag::hosts).unwrap_or_default();
             let is_replaceable = hosts.iter().any(|host| {

@@ -4,6 +4,7 @@ mod protocol_ring;
 
 use bridge_model::catalog::reason::{DropReason, PuntReason};
 use bridge_model::compile::ReservedAction;
+use bridge_model::types::InterfaceId;
 use rtrb::Producer;
 
 use super::egress::{Egress, Origin};
@@ -29,7 +30,7 @@ pub(super) struct Punt {
 impl Punt {
     pub(super) fn new(ring: Producer<PuntFrame>, interfaces: usize, ticks_per_second: u64) -> Self {
         let limit = TokenBucket::new(FRAMES_PER_SECOND, ticks_per_second);
-        Self { ring, rate_limits: vec![limit; interfaces].into() }
+        Self { ring, rate_limits: vec![limit; interfaces + 1].into() }
     }
 
     /// Consumes, relays or drops one control frame.
@@ -78,7 +79,7 @@ impl Punt {
     }
 
     fn admit(&mut self, origin: Origin) -> bool {
-        let limit = self.rate_limits.get_mut(origin.interface.index());
+        let limit = limit_of(&mut self.rate_limits, origin.interface);
         limit.is_some_and(|limit| limit.take(origin.now))
     }
 
@@ -103,6 +104,11 @@ impl Punt {
         };
         self.ring.push(punt).is_ok()
     }
+}
+
+/// Returns the rate limit of an interface. Virtual interfaces share the last one.
+fn limit_of<T>(limits: &mut [T], interface: InterfaceId) -> Option<&mut T> {
+    limits.get_mut(interface.index().min(limits.len().saturating_sub(1)))
 }
 
 /// Relays a frame to the other trunks that carry its VLAN. The last trunk gets the original.

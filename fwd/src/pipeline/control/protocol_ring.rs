@@ -112,7 +112,7 @@ impl ProtocolSender {
             neighbors: limit(NEIGHBORS_PER_SECOND),
             lacp: limit(LACP_PER_SECOND),
         };
-        let by_interface = vec![limits; interfaces].into();
+        let by_interface = vec![limits; interfaces + 1].into();
         Self { ring, by_interface, too_big: limit(TOO_BIG_PER_SECOND), missed: false }
     }
 
@@ -176,7 +176,7 @@ impl ProtocolSender {
         interface: InterfaceId,
         now: u64,
     ) {
-        let Some(limits) = self.by_interface.get_mut(interface.index()) else { return };
+        let Some(limits) = super::limit_of(&mut self.by_interface, interface) else { return };
         if self.ring.slots() > RESERVE && limits.neighbors.take(now) {
             self.push(ProtocolEvent::Neighbor(handling, mark), UnderlayId(0), bridge_port, frame);
         }

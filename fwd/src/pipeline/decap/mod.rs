@@ -15,6 +15,7 @@ use super::egress::{Egress, Ingress, Origin};
 use super::encap::clamp_mss;
 use super::lanes::Lanes;
 use super::parse::{Admission, RxMeta, admit, admit_slow, classify_one, count_received};
+use super::pseudowire::check_gate;
 use super::scratch::{Action, Punted, Scratch};
 use crate::events::ProtocolEvent;
 use crate::frame::{Frame, Io, TaggedBytes};
@@ -108,6 +109,13 @@ fn classify_slow<F: Frame>(
                         }
                     }
                     scratch.put_action(index, rx_meta, Action::send(kernel));
+                }
+                Received::Pseudowire(carried) => {
+                    let inner = frame.bytes().get(carried.range()).unwrap_or_default();
+                    match check_gate(image, carried.interface, inner, ingress.now) {
+                        Ok(()) => scratch.put_punted(index, rx_meta, Punted::Pseudowire(carried)),
+                        Err(reason) => scratch.put_action(index, rx_meta, Action::drop(reason)),
+                    }
                 }
                 Received::Consumed(reason) => {
                     scratch.put_punted(index, rx_meta, Punted::Packet(reason, link.id));

@@ -21,19 +21,22 @@ use wire::ip::{
 use wire::membership::Query;
 use wire::neighbor::{ETHER_TYPE_ARP, NEIGHBOR_ADVERTISEMENT, NEIGHBOR_SOLICITATION};
 use wire::reserved;
-use wire::tunnel::{Inner, Mark, TunnelError, VXLAN_HEADER_LEN, gre, vxlan};
+use wire::tunnel::{Inner, Mark, TunnelError, VNI_OF_HOSTS, VXLAN_HEADER_LEN, gre, vxlan};
 
 use crate::counters::PortSlot;
 use crate::image::{
     ClassEntry, ClassWord, Image, LinkImage, Sender, SourceImage, UnderlayImage, VniImage,
 };
 use crate::pipeline::parse::{Parsed, RxMeta, inner_reserved_reason};
+use crate::pipeline::pseudowire::Carried;
 
 /// The disposition of a frame received on an underlay link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Received {
     /// A tunnel packet for a local bridge.
     Tunnelled(Tunnelled),
+    /// A packet of a pseudowire.
+    Pseudowire(Carried),
     /// Send the frame to the kernel interface, given by its index among the image's bridge ports. With a punt reason,
     /// also send a copy to the protocol thread.
     Kernel(usize, Option<PuntReason>),
@@ -164,6 +167,38 @@ fn classify_packet(
         return Ok(Received::Consumed(PuntReason::HostMessage));
     }
     received
+        .or_else(|reason| carried(image, &packet, start).map(Received::Pseudowire).ok_or(reason))
+}
+
+/// Rule PW2: finds the frame in a packet from the other end of a pseudowire. BFD has no say, because the gate alone must
+/// decide whether BPDUs pass. The IP payload begins at offset `start`.
+#[cold]
+fn carried(image: &Image, packet: &Packet<'_>, start: usize) -> Option<Carried> {
+    image.pseudowires().first()?;
+    let source = image.underlay.sources.get(packet.source)?;
+    let (inner, len) = match (packet.protocol, source.vxlan_port) {
+        (PROTOCOL_GRE, 0) => (gre(packet.payload).ok()?, packet.payload.len()),
+        (PROTOCOL_UDP, port @ 1..) => {
+            let datagram = Datagram::parse(packet.payload)
+                .filter(|one| one.destination == port && has_valid_checksum(source, packet, one))?;
+            (vxlan(datagram.payload).ok()?, UDP_HEADER_LEN + datagram.payload.len())
+        }
+        _ => return None,
+    };
+    let key = (inner.vni, inner.mark.0, source.sender.peer());
+    let wire =
+        image.pseudowires().iter().find(|one| (VNI_OF_HOSTS, one.label, one.peer.0) == key)?;
+    let [start, end] = [start + len - inner.frame.len(), start + len].map(u16::try_from);
+    Some(Carried { interface: wire.interface, start: start.ok()?, end: end.ok()?, ecn: packet.ecn })
+}
+
+#[inline]
+fn has_valid_checksum(source: &SourceImage, packet: &Packet<'_>, datagram: &Datagram<'_>) -> bool {
+    if datagram.checksum == 0 {
+        source.accepts_zero_checksum
+    } else {
+        Datagram::checksum_is_correct(packet)
+    }
 }
 
 /// U7: the kernel gets an ICMP packet of `len` bytes only if it fits the tap. Larger ones are path MTU probes and their
@@ -264,12 +299,7 @@ fn validate_vxlan(
 ) -> Result<Tunnelled, DropReason> {
     let inner = vxlan(datagram.payload).map_err(|_| DropReason::TunnelBadHeader)?;
     let source = lookup_peer(underlay, packet.source, datagram.destination)?;
-    let is_correct = if datagram.checksum == 0 {
-        source.accepts_zero_checksum
-    } else {
-        Datagram::checksum_is_correct(packet)
-    };
-    if !is_correct {
+    if !has_valid_checksum(source, packet, datagram) {
         return Err(DropReason::TunnelBadChecksum);
     }
     let start = start + UDP_HEADER_LEN + VXLAN_HEADER_LEN;

@@ -26,15 +26,7 @@ impl<F: Frame> Egress<F> {
         ingress: &Ingress,
     ) {
         let Some(tx_buffer) = self.reserve(io, to.interface(), frames.len(), ingress.now) else {
-            for (frame, rx_meta) in frames.drain(..).zip(rx_metas) {
-                self.drop(
-                    io,
-                    frame,
-                    DropReason::TxLinkDown,
-                    ingress.origin(*rx_meta).for_egress(&to),
-                );
-            }
-            return;
+            return self.forward_each(io, frames, rx_metas, to, ingress);
         };
         let queue = &mut tx_buffer.data;
         let tx_metas = &mut queue.tx_metas[queue.frames.len()..];
@@ -46,6 +38,22 @@ impl<F: Frame> Egress<F> {
         append(&mut queue.frames, frames);
         for (index, frame) in refused {
             self.drop(io, frame, DropReason::NoBuffer, ingress.origin(rx_metas[index]));
+        }
+    }
+
+    /// Sends a burst to a bridge port whose interface has no TX buffer.
+    #[cold]
+    #[inline(never)]
+    fn forward_each<I: Io<Frame = F>>(
+        &mut self,
+        io: &mut I,
+        frames: &mut FrameBurst<F>,
+        rx_metas: &[RxMeta; BURST],
+        to: BridgePortImage,
+        ingress: &Ingress,
+    ) {
+        for (frame, rx_meta) in frames.drain(..).zip(rx_metas) {
+            self.forward(io, frame, *rx_meta, &to, ingress);
         }
     }
 

@@ -19,6 +19,7 @@ use super::decap::Reassembly;
 use super::encap::{Flow, PACKETS_PER_SECOND};
 use super::lookup::pending_target;
 use super::parse::{Parsed, RxMeta};
+use super::pseudowire::Pseudowires;
 use super::rewrite::{fits, rewrite};
 use crate::counters::{CounterWriter, PortSlot, TxMeta, WITHOUT_LEASE};
 use crate::events::DropSample;
@@ -147,6 +148,7 @@ pub(super) struct Egress<F> {
     pub(super) fragment_limit: TokenBucket,
     pub(super) reassembly: Box<Reassembly>,
     pub(super) taps: Taps,
+    pub(super) pseudowires: Pseudowires<F>,
     /// The instruction set for checksums of single frames.
     pub(super) isa: Isa,
     samples: Producer<DropSample>,
@@ -176,6 +178,7 @@ impl<F: Frame> Egress<F> {
             fragment_limit: TokenBucket::new(PACKETS_PER_SECOND, ticks_per_second),
             reassembly: Box::new(Reassembly::new(ticks_per_second)),
             taps: Taps::default(),
+            pseudowires: Pseudowires::new(),
             isa,
             samples,
             tx_buffers: (0..interfaces).map(tx_buffer).collect(),
@@ -261,8 +264,7 @@ impl<F: Frame> Egress<F> {
         now: u64,
     ) {
         let Some(tx_buffer) = self.tx_buffers.get_mut(interface.index()) else {
-            let origin = Origin { interface, port: tx_meta.port(), now };
-            return self.drop(io, frame, DropReason::TxLinkDown, origin);
+            return self.send_virtual(io, frame, tx_meta, interface, now);
         };
         if tx_buffer.data.frames.is_empty() || tx_buffer.data.frames.is_full() {
             return self.queue_first(io, frame, tx_meta, interface, now);
@@ -328,12 +330,12 @@ impl<F: Frame> Egress<F> {
         vid: u16,
         now: u64,
     ) {
-        let (interface, port) = (to.interface(), to.port());
+        let interface = to.interface();
         // A relay port stores the counter index of VID 0, so add the frame's VID.
         let counters = to.counters() | u64::from(WITHOUT_LEASE | u32::from(vid & 0xfff));
         let tx_meta = TxMeta::new(counters, len_u16(&frame));
         let Some(tx_buffer) = self.tx_buffers.get_mut(interface.index()) else {
-            return self.drop(io, frame, DropReason::TxLinkDown, Origin { interface, port, now });
+            return self.send_virtual(io, frame, tx_meta, interface, now);
         };
         if !tx_buffer.is_listed {
             tx_buffer.is_listed = true;

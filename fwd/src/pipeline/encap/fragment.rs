@@ -10,7 +10,7 @@ use wire::ethernet::{Header, MIN_FRAME_LEN};
 use wire::fragment::{self, IPV6_FRAGMENT_HEADER_LEN, MAX_FRAGMENTS, Part};
 use wire::inner::InnerIp;
 use wire::ip::{IPV4_HEADER_LEN, IPV6_HEADER_LEN};
-use wire::tunnel::Mark;
+use wire::tunnel::{Mark, VNI_OF_HOSTS};
 
 use super::headers::{Route, padded_len};
 use super::udp_checksum::compute_scalar;
@@ -55,6 +55,8 @@ impl<'i> Fragmenter<'i> {
         let ip = InnerIp::of(frame.get(pop..)?);
         let is_allowed = match peer.fragmentation {
             Fragmentation::Off => false,
+            // Rule PW4: the switches take a pseudowire for a cable, which carries every frame.
+            _ if vni == VNI_OF_HOSTS => true,
             Fragmentation::Auto => ip.is_some_and(|ip| !ip.dont_fragment),
             Fragmentation::All => is_group || ip.is_none_or(|ip| !ip.dont_fragment),
         };

@@ -7,7 +7,7 @@ use crate::rules::forwarding::two_trunks;
 use crate::rules::world::{Frame, World, check, frame};
 
 /// A PVST+ frame: length, LLC and SNAP, and some bytes of the message.
-fn pvst(source: &str) -> Frame {
+pub(super) fn pvst(source: &str) -> Frame {
     let mut f = frame(source, "01:00:0c:cc:cc:cd");
     f.bytes[12..22].copy_from_slice(&[0, 50, 0xaa, 0xaa, 0x03, 0x00, 0x00, 0x0c, 0x01, 0x0b]);
     f

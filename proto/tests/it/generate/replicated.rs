@@ -241,6 +241,7 @@ fn action() -> BoxedStrategy<Action> {
         1 => (id(), any::<bool>()).prop_map(|(member, forced)| Action::Drain { member, forced }),
         1 => rotation_step().prop_map(|step| Action::Rotate(Box::new(step))),
         1 => id().prop_map(Action::Undrain),
+        1 => id().prop_map(Action::PrepareDrain),
         1 => (id(), option::of(name()))
             .prop_map(|(member, gateway)| Action::Drill { member, gateway }),
     ]
@@ -349,6 +350,7 @@ pub(crate) fn state() -> BoxedStrategy<Replicated> {
                 tokens: Tokens::new(tokens),
                 assignments: df_assignments.map(Arc::new),
                 drained,
+                preparing_drain: drill.as_ref().map(|one| (one.member, !one.index)),
                 drill,
                 ca_state: Arc::new(authorities),
                 log_version,

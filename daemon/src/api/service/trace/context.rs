@@ -40,7 +40,7 @@ impl<'c> TraceContext<'c> {
     /// Returns the frame that enters the bridge: the inner frame, if it arrived in a tunnel.
     pub(super) fn inner(&self) -> &'c [u8] {
         let inner = self.trace.steps.iter().find_map(|step| match step {
-            Step::Tunnelled { inner, .. } => Some(inner.as_slice()),
+            Step::Tunnelled { inner, .. } | Step::Pseudowire { inner } => Some(inner.as_slice()),
             _ => None,
         });
         inner.unwrap_or(self.frame)
@@ -95,7 +95,8 @@ impl<'c> TraceContext<'c> {
     }
 
     pub(super) fn trunk(&self, slot: PortSlot) -> Option<&'c TrunkPort> {
-        self.site.topology.trunks.get(&self.view(slot)?.name)
+        let Owner::Port(name) = self.site.slots.owners().get(slot.index())? else { return None };
+        self.site.topology.trunks.get(name)
     }
 
     pub(super) fn interface(&self, id: InterfaceId) -> String {

@@ -14,6 +14,7 @@ use proto::v1::frame_trace::Verdict as Ending;
 use proto::v1::trace_copy::Kind as CopyKind;
 use wire::ethernet::{Header, MAX_TAGS};
 use wire::text::describe;
+use wire::tunnel::VNI_OF_HOSTS;
 
 use super::cause::{self, Loss};
 use super::context::{TraceContext, tags};
@@ -133,6 +134,10 @@ fn stage(context: &TraceContext<'_>, step: &Step) -> v1::TraceStep {
         }
         Step::Tunnelled { inner, .. } => {
             line("decap", format!("from {}: {}", context.port(context.trace.port), describe(inner)))
+        }
+        Step::Pseudowire { inner } => {
+            let trunk = context.port(context.trace.port);
+            line("decap", format!("from {trunk}, by the pseudowire: {}", describe(inner)))
         }
         Step::Classified { fid, popped, .. } => line("classify", class(context, *fid, *popped)),
         Step::LeaseExpired => line("lease", "this host's lease for the trunk has expired"),
@@ -330,6 +335,9 @@ fn format_copy(context: &TraceContext<'_>, copy: &Copy) -> v1::TraceCopy {
     let frames = copy.frames.as_deref().unwrap_or_default();
     let mut path =
         if kind == CopyKind::FloodGroup { format!("group {peer}") } else { port.clone() };
+    if matches!(copy.route, Route::Tunnel { vni: VNI_OF_HOSTS, .. }) {
+        _ = write!(path, " through the pseudowire to {peer}");
+    }
     if !interface.is_empty() {
         _ = write!(path, " by interface {interface}");
     }

@@ -12,7 +12,7 @@ use crate::Timing;
 
 /// What a trunk does besides transit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Duty {
+pub(super) enum Duty {
     /// It carries no linked VLAN.
     None,
     /// Other gateways forward all its linked VLANs.
@@ -23,27 +23,27 @@ pub enum Duty {
 
 /// One end of the cable that a host with two transit trunks stands for.
 #[derive(Clone, Copy, Debug)]
-pub struct End<'a> {
+pub(super) struct End<'a> {
     /// The trunk's interface, or the members of its LAG.
-    pub interfaces: &'a [InterfaceId],
-    pub is_up: bool,
+    pub(super) interfaces: &'a [InterfaceId],
+    pub(super) is_up: bool,
 }
 
 /// The two transit trunks of a gateway bridge on this host.
 #[derive(Debug, Default)]
-pub struct Cable {
+pub(super) struct Cable {
     /// When a BPDU last arrived on each interface.
     bpdus: BTreeMap<InterfaceId, Duration>,
     lost_since: Option<Duration>,
 }
 
 impl Cable {
-    pub fn record_bpdu(&mut self, now: Duration, interface: InterfaceId) {
+    pub(super) fn record_bpdu(&mut self, now: Duration, interface: InterfaceId) {
         self.bpdus.insert(interface, now);
     }
 
     /// Returns the interfaces to bounce now. `duty` is asked about the end that is still up.
-    pub fn follow<'a>(
+    pub(super) fn follow<'a>(
         &mut self,
         now: Duration,
         timing: Timing,

@@ -1,0 +1,380 @@
+//! One end of a pseudowire: decides when it passes BPDUs, and when data too.
+//!
+//! Each end checks its own gate in both directions, so the caution of one is enough. A gate is a deadline that only
+//! echoed hellos extend, so a stall or a one-way underlay closes it without any thread having to act.
+
+use std::time::Duration;
+
+use bridge_model::compile::NameHash;
+use bridge_model::topology::{Pseudowire, VlanSet};
+use bridge_model::types::{InterfaceId, Name};
+use wire::bpdu::Bpdu;
+use wire::ethernet::Header;
+
+use super::hello::{Hello, Stamp, State};
+use super::tree::{Side, Tree};
+use super::{Action, Drain, Gate, Readings};
+use crate::Timing;
+use crate::gateway::Host;
+use crate::probing::{Continuity, Signal};
+
+/// The identity of a pseudowire. A change of it begins a new session.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Plan {
+    pub(super) gateway: Name,
+    pub(super) trunk: Name,
+    host: Name,
+    far_trunk: Name,
+    sibling: Name,
+    label: u8,
+    interface: InterfaceId,
+}
+
+impl Plan {
+    pub(super) fn of(host: Host<'_>, wire: &Pseudowire<'_>) -> Self {
+        Self {
+            gateway: wire.gateway.name.clone(),
+            trunk: wire.local.name.clone(),
+            host: host.view.host.clone(),
+            far_trunk: wire.remote.name.clone(),
+            sibling: wire.sibling.clone(),
+            label: wire.label,
+            interface: wire.interface(),
+        }
+    }
+}
+
+/// The link to the near switch port.
+#[derive(Debug, Default)]
+struct Port {
+    up_since: Duration,
+    /// This process saw the link come up. At a start, the port may long have been forwarding.
+    is_new: bool,
+    /// When the port first delivered data or a claim.
+    opened_at: Option<Duration>,
+    claim_at: Option<Duration>,
+    /// The VLANs with data in the current period and the one before.
+    active: [VlanSet; 2],
+    period_end: Duration,
+    disputed_until: Duration,
+}
+
+#[derive(Debug)]
+pub(super) struct Session {
+    pub(super) plan: Plan,
+    pub(super) timing: Timing,
+    pub(super) devices: Vec<InterfaceId>,
+    pub(super) linked: VlanSet,
+    /// Both ends pass data.
+    pub(super) is_joined: bool,
+    run: u64,
+    state: State,
+    gate: Gate,
+    tree: Tree,
+    port: Option<Port>,
+    /// The stamp of the sibling's newest hello.
+    echo: Stamp,
+    /// The sibling's newest hello with a current echo.
+    far: Option<Hello>,
+    sent: Option<Hello>,
+    /// Since when both ends pass BPDUs.
+    listening_since: Option<Duration>,
+    flushed_at: Duration,
+}
+
+impl Session {
+    pub(super) fn new(now: Duration, run: u64, plan: Plan) -> Self {
+        Self {
+            plan,
+            timing: Timing::default(),
+            devices: Vec::new(),
+            linked: VlanSet::default(),
+            is_joined: false,
+            run,
+            state: State::NoTree,
+            gate: Gate::default(),
+            tree: Tree::NEW,
+            port: Some(Port { up_since: now, ..Port::default() }),
+            echo: Stamp::default(),
+            far: None,
+            sent: None,
+            listening_since: None,
+            flushed_at: now,
+        }
+    }
+
+    pub(super) fn set_connected(&mut self, now: Duration, is_connected: bool) {
+        if is_connected {
+            self.port.get_or_insert_with(|| Port {
+                up_since: now,
+                is_new: true,
+                ..Port::default()
+            });
+        } else {
+            self.port = None;
+            self.tree.forget(Side::Near);
+        }
+    }
+
+    pub(super) fn record_bpdu(
+        &mut self,
+        now: Duration,
+        id: InterfaceId,
+        frame: &[u8],
+    ) -> Option<Action> {
+        let is_far = id == self.plan.interface && self.state >= State::Listening;
+        let side =
+            if is_far { Side::Far } else { self.devices.contains(&id).then_some(Side::Near)? };
+        let bpdu = Bpdu::parse(frame, &Header::parse(frame).ok()?).ok()?;
+        self.tree.record(now, side, &bpdu);
+        // In 802.1D one raised flag can cover several changes, so bridges age their MACs at the forward delay.
+        (bpdu.topology_change
+            && self.is_joined
+            && now >= self.flushed_at + self.tree.forward_delay?)
+            .then(|| {
+                self.flushed_at = now;
+                Action::Flush(self.plan.gateway.clone())
+            })
+    }
+
+    pub(super) fn record_claim(&mut self, now: Duration) {
+        if let Some(port) = &mut self.port {
+            port.claim_at = Some(now);
+            port.opened_at.get_or_insert(now);
+        }
+    }
+
+    pub(super) fn record_hello(&mut self, now: Duration, hello: &Hello) {
+        let is_ours =
+            (hello.label, hello.trunk) == (self.plan.label, NameHash::of(&self.plan.far_trunk));
+        let is_old =
+            |far: &Hello| far.stamp.run == hello.stamp.run && far.stamp.time > hello.stamp.time;
+        if is_ours && !self.far.as_ref().is_some_and(is_old) {
+            self.echo = hello.stamp;
+            if hello.echo.run == self.run && hello.echo.time <= now {
+                self.far = Some(hello.clone());
+            }
+        }
+    }
+
+    pub(super) fn tick(
+        &mut self,
+        now: Duration,
+        readings: &Readings,
+        drain: Drain,
+        actions: &mut Vec<Action>,
+    ) {
+        let hold = self.timing.pseudowire_hold();
+        self.far.take_if(|far| now >= far.echo.time + hold);
+        self.watch_port(now, readings.active.get(&self.plan.trunk));
+        let state = self.obstacle(now, readings, drain).unwrap_or_else(|| self.progress(now));
+        self.enter(now, state, actions);
+    }
+
+    /// Ends the session of a pseudowire that has left the site.
+    pub(super) fn close(mut self, now: Duration, actions: &mut Vec<Action>) {
+        self.enter(now, State::TrunkDown, actions);
+    }
+
+    fn watch_port(&mut self, now: Duration, active: Option<&VlanSet>) {
+        let is_two_way =
+            self.hears_claims(now) && self.far.as_ref().is_some_and(|far| far.hears_claims);
+        let Some(port) = &mut self.port else { return };
+        if now >= port.period_end {
+            port.active[1] = std::mem::take(&mut port.active[0]);
+            port.period_end = now + self.timing.probe_evidence();
+        }
+        if let Some(vids) = active.filter(|vids| !vids.is_empty()) {
+            port.active[0].add(vids);
+            port.opened_at.get_or_insert(now);
+        }
+        if self.tree.is_disputed() {
+            port.disputed_until = now + Timing::PSEUDOWIRE_RETRY;
+        } else if is_two_way {
+            port.disputed_until = Duration::ZERO;
+        }
+        // A deaf trunk must stay cut, or the far port would open and close a one-way loop.
+        if self.tree.is_silent(now) && self.tree.speaker == Side::Near {
+            self.tree.forget(Side::Near);
+        }
+    }
+
+    /// Returns the reason why this end cannot pass BPDUs, if there is one.
+    fn obstacle(&self, now: Duration, readings: &Readings, drain: Drain) -> Option<State> {
+        if drain == Drain::Drained || drain != Drain::None && !self.joins_the_switches() {
+            return Some(State::Drained);
+        }
+        let Some(port) = &self.port else { return Some(State::TrunkDown) };
+        [
+            (readings.has_stalled, State::Stalled),
+            (now < port.disputed_until, State::OneWay),
+            (!self.tree.has_heard(Side::Near), State::NoTree),
+            // The BPDUs of a port that is still listening could block the only one that forwards.
+            (self.state < State::Listening && self.is_settling(now, port), State::Settling),
+        ]
+        .into_iter()
+        .find_map(|(applies, state)| applies.then_some(state))
+    }
+
+    /// Returns the next state of an end without an obstacle.
+    fn progress(&mut self, now: Duration) -> State {
+        let Some(far) = self.far.as_ref().filter(|far| far.state >= State::Ready) else {
+            return State::Ready;
+        };
+        let hears_claims = self.hears_claims(now);
+        if self.state < State::Listening {
+            // The tree does not notice a mute trunk, and might block the other for it.
+            let is_one_way = far.state == State::Ready && hears_claims != far.hears_claims;
+            return if is_one_way { State::Ready } else { State::Listening };
+        }
+        let is_silent = self.tree.is_silent(now);
+        if now >= self.gate.bpdus || self.state == State::Forwarding && is_silent {
+            return State::Ready;
+        }
+        self.listening_since =
+            (far.state >= State::Listening).then(|| self.listening_since.unwrap_or(now));
+        // Each tree sends a BPDU within a hello time. Claims arrive only while both ports forward into one network.
+        let has_listened =
+            self.listening_since.is_some_and(|since| now >= since + self.tree.hello_time * 5 / 4);
+        let has_crossed = (self.tree.has_heard(Side::Far) || far.has_bpdu) && !is_silent;
+        if has_listened && has_crossed && !hears_claims {
+            State::Forwarding
+        } else {
+            State::Listening
+        }
+    }
+
+    fn enter(&mut self, now: Duration, state: State, actions: &mut Vec<Action>) {
+        let before = std::mem::replace(&mut self.state, state);
+        let until = self.far.as_ref().map(|far| far.echo.time + self.timing.pseudowire_hold());
+        let from = |least| until.filter(|_| state >= least).unwrap_or_default();
+        let gate = Gate { bpdus: from(State::Listening), data: from(State::Forwarding) };
+        if std::mem::replace(&mut self.gate, gate) != gate {
+            actions.push(Action::Gate(self.plan.interface, gate));
+        }
+        if before >= State::Listening && state < State::Listening {
+            self.cut(now, actions);
+        }
+        if let Some(port) =
+            self.port.as_mut().filter(|_| state == State::Forwarding && before != state)
+        {
+            // The tree may just have blocked the port.
+            port.active = Default::default();
+        }
+        self.send_hello(now, actions);
+        let is_joined =
+            state == State::Forwarding && self.far.as_ref().is_some_and(|far| far.state == state);
+        if std::mem::replace(&mut self.is_joined, is_joined) != is_joined {
+            actions.push(Action::Rerouted(self.plan.gateway.clone()));
+        }
+    }
+
+    /// Passes the loss on to a blocked port, which then need not wait for the last BPDU to age out. A port that
+    /// forwards is spared, because a bounce would stop it.
+    fn cut(&mut self, now: Duration, actions: &mut Vec<Action>) {
+        if self.tree.is_near_passive(now) && self.active().is_empty() {
+            actions
+                .extend(self.devices.iter().map(|id| Action::Bounce(*id, "the pseudowire is cut")));
+            self.set_connected(now, false);
+            self.set_connected(now, true);
+        }
+        self.tree.forget(Side::Far);
+        self.listening_since = None;
+    }
+
+    fn send_hello(&mut self, now: Duration, actions: &mut Vec<Action>) {
+        let (hears_claims, has_bpdu) = (self.hears_claims(now), self.tree.has_heard(Side::Far));
+        let is_known = |sent: &Hello| {
+            (sent.state, sent.hears_claims, sent.has_bpdu) == (self.state, hears_claims, has_bpdu)
+                && now < sent.stamp.time + Timing::PSEUDOWIRE_HELLO
+        };
+        if self.sent.as_ref().is_some_and(is_known) {
+            return;
+        }
+        let hello = Hello {
+            label: self.plan.label,
+            state: self.state,
+            hears_claims,
+            has_bpdu,
+            trunk: NameHash::of(&self.plan.trunk),
+            stamp: Stamp { run: self.run, time: now },
+            echo: self.echo,
+            active: Box::new(self.active()),
+        };
+        actions.push(Action::Send(self.plan.sibling.clone(), self.sent.insert(hello).clone()));
+    }
+
+    fn active(&self) -> VlanSet {
+        self.port.as_ref().map(|port| port.active[0].union(&port.active[1])).unwrap_or_default()
+    }
+
+    /// Whether both ports forward some VLAN, so that the pseudowire is its path between the switches.
+    fn joins_the_switches(&self) -> bool {
+        self.is_joined
+            && self
+                .far
+                .as_ref()
+                .is_some_and(|far| !far.active.intersection(&self.active()).is_empty())
+    }
+
+    /// The time within which a claim arrives, if claims pass.
+    fn claim_gap(&self) -> Duration {
+        Signal::Claims.round(&self.timing) * 5 / 2
+    }
+
+    fn hears_claims(&self, now: Duration) -> bool {
+        self.port
+            .as_ref()
+            .and_then(|port| port.claim_at)
+            .is_some_and(|at| now < at + self.claim_gap())
+    }
+
+    /// Whether a port of 802.1D has not yet forwarded long enough for claims to test it.
+    fn is_settling(&self, now: Duration, port: &Port) -> bool {
+        self.opens_at(port).is_some_and(|at| now < at + self.claim_gap())
+    }
+
+    fn opens_at(&self, port: &Port) -> Option<Duration> {
+        let latest = port.up_since + self.tree.forward_delay? * 2;
+        Some(port.opened_at.map_or(latest, |at| at.min(latest)))
+    }
+
+    pub(super) fn add_continuity(&self, now: Duration, found: &mut Continuity) {
+        if self.state >= State::Listening {
+            found.joined.clone_from(&self.linked);
+        } else if self
+            .port
+            .as_ref()
+            .is_some_and(|port| port.is_new && Some(now) < self.opens_at(port))
+        {
+            *found = Continuity { blocked: self.linked.clone(), ..Continuity::default() };
+        }
+    }
+
+    /// Says why no data passes.
+    pub(super) fn problem(&self) -> Option<String> {
+        let Plan { host, trunk, sibling, far_trunk, .. } = &self.plan;
+        let Some(far) = &self.far else {
+            return Some(format!("{sibling} does not answer over the underlay"));
+        };
+        let (state, host, trunk) = (self.state, host, trunk).min((far.state, sibling, far_trunk));
+        let hears_claims = self.sent.as_ref().is_some_and(|sent| sent.hears_claims);
+        Some(match state {
+            State::Drained => format!("{host} is drained, or about to be"),
+            State::TrunkDown => format!("trunks/{trunk} is down"),
+            State::Stalled => format!("a worker of {host} has stalled"),
+            State::NoTree => format!("no BPDU arrives on trunks/{trunk}"),
+            State::Settling => {
+                format!("spanning tree has not yet opened the switch port of trunks/{trunk}")
+            }
+            State::Ready | State::Listening if hears_claims == far.hears_claims => {
+                "only BPDUs pass, until spanning tree has seen the new path".to_owned()
+            }
+            State::OneWay | State::Ready | State::Listening => {
+                "a trunk, or the path between the switches, passes frames in one direction only"
+                    .to_owned()
+            }
+            State::Forwarding => return None,
+        })
+    }
+}

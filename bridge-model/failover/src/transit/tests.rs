@@ -1,0 +1,235 @@
+//! Two machines back to back, between switch ports that follow a script. The simulation has switches that run a tree.
+
+use bridge_model::compile::{HostView, InterfaceView, Link};
+use bridge_model::site;
+use bridge_model::types::{MacAddr, VlanId};
+
+use super::*;
+
+const SITE: &str = "hosts: [{name: a, vtep: 192.0.2.1}, {name: b, vtep: 192.0.2.2}]
+tunnelZones: [{name: dc, kind: vxlan, hosts: [a, b]}]
+gatewayBridges: [{name: gw, mode: stp-transparent, transit: true, pseudowire: true}]
+trunks:
+- {name: west, gatewayBridge: gw, host: a, interface: p0}
+- {name: east, gatewayBridge: gw, host: b, interface: p1}
+";
+const STEP: Duration = Duration::from_millis(100);
+const WEST: usize = 0;
+const EAST: usize = 1;
+
+fn configure(
+    site: &str,
+    host: &str,
+    link: Link,
+    now: Duration,
+    machine: &mut Transit,
+) -> Vec<Action> {
+    let interface = |name: &str| InterfaceView {
+        name: name.parse().unwrap(),
+        mtu: 1500,
+        mac: MacAddr::ZERO,
+        link,
+    };
+    let view = &HostView::new(host.parse().unwrap(), ["p0", "p1"].map(interface).into());
+    let topology = &site::parse("site.yaml", site).unwrap();
+    machine.handle(now, Event::Configured(Host { topology, view }))
+}
+
+/// A configuration BPDU of 802.1D with the default timers.
+fn bpdu() -> Vec<u8> {
+    let mut frame = vec![1, 0x80, 0xc2, 0, 0, 0, 2, 0, 0, 0, 0, 1, 0, 38, 0x42, 0x42, 3];
+    frame.extend([0; 29].into_iter().chain([20, 0, 2, 0, 15, 0]));
+    frame
+}
+
+/// The frames that reach a host.
+#[derive(Clone, Copy, PartialEq)]
+enum Gets {
+    Bpdus,
+    Data,
+    Claims,
+    Hellos,
+}
+use Gets::{Bpdus, Claims, Data, Hellos};
+
+const APART: &[Gets] = &[Bpdus, Data, Claims, Hellos];
+const DESIGNATED: &[Gets] = &[Bpdus, Data, Hellos];
+const BLOCKED: &[Gets] = &[Hellos];
+const ROOT_PORT: &[Gets] = &[Data, Hellos];
+
+struct Pair {
+    now: Duration,
+    machines: [Transit; 2],
+    gates: [(InterfaceId, Gate); 2],
+    bounces: [u32; 2],
+    drains: [Drain; 2],
+}
+
+impl Pair {
+    fn new() -> Self {
+        let (now, gates, bounces, drains) = Default::default();
+        let mut pair = Self { now, machines: [1, 2].map(Transit::new), gates, bounces, drains };
+        pair.set_link(WEST, Link::Up);
+        pair.set_link(EAST, Link::Up);
+        pair
+    }
+
+    fn joined(east: &[Gets]) -> Self {
+        let mut pair = Self::new();
+        assert_eq!(pair.run(3, [APART, APART]), "BPDUs");
+        assert_eq!(pair.run(5, [DESIGNATED, east]), "data");
+        pair
+    }
+
+    fn set_link(&mut self, end: usize, link: Link) {
+        configure(SITE, ["a", "b"][end], link, self.now, &mut self.machines[end]);
+    }
+
+    fn passes(&self) -> &'static str {
+        let is_open = |until: fn(Gate) -> Duration| {
+            self.gates.iter().all(|(_, gate)| self.now < until(*gate))
+        };
+        match (is_open(|gate| gate.bpdus), is_open(|gate| gate.data)) {
+            (_, true) => "data",
+            (true, false) => "BPDUs",
+            (false, false) => "nothing",
+        }
+    }
+
+    /// Returns what the pseudowire passes after so many seconds.
+    fn run(&mut self, seconds: u32, gets: [&[Gets]; 2]) -> &'static str {
+        for _ in 0..seconds * 10 {
+            self.now += STEP;
+            self.step(WEST, gets);
+            self.step(EAST, gets);
+        }
+        self.passes()
+    }
+
+    fn step(&mut self, end: usize, gets: [&[Gets]; 2]) {
+        let (now, other, has) = (self.now, 1 - end, |kind| gets[end].contains(&kind));
+        let trunk: Name = ["west", "east"][end].parse().unwrap();
+        if has(Bpdus) && now.as_millis().is_multiple_of(2000) {
+            self.machines[end].handle(now, Event::Bpdu(InterfaceId([0, 1][end]), &bpdu()));
+            if self.passes() != "nothing" {
+                self.machines[other].handle(now, Event::Bpdu(self.gates[other].0, &bpdu()));
+            }
+        }
+        if has(Claims) {
+            self.machines[end].handle(now, Event::Claim(&trunk));
+        }
+        let vids = VlanId::new(10).into_iter().filter(|_| has(Data)).collect();
+        let readings = Readings {
+            drain: self.drains[end],
+            active: [(trunk, vids)].into(),
+            ..Readings::default()
+        };
+        for action in self.machines[end].handle(now, Event::Tick(&readings)) {
+            match action {
+                Action::Gate(id, gate) => self.gates[end] = (id, gate),
+                Action::Bounce(..) => self.bounces[end] += 1,
+                Action::Send(_, hello) if gets[other].contains(&Hellos) => {
+                    self.machines[other]
+                        .handle(now, Event::Hello(Hello::parse(&hello.to_bytes()).unwrap()));
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn problem(&self) -> String {
+        self.machines[EAST].problems().map(|(_, why)| why).collect()
+    }
+}
+
+#[test]
+fn local_transit_needs_two_enabled_trunks_on_this_host() {
+    let apart = SITE.replace(", pseudowire: true", "");
+    let local = apart.replace("host: b", "host: a");
+    for (site, count) in
+        [(SITE, 0), (&apart, 0), (&local, 2), (&local.replace("p1}", "p1, admin: down}"), 0)]
+    {
+        let actions = configure(site, "a", Link::Up, Duration::ZERO, &mut Transit::new(1));
+        assert_eq!(actions.iter().filter(|one| matches!(one, Action::Bounce(..))).count(), count);
+    }
+}
+
+#[test]
+fn pseudowire_stays_cut_without_a_tree() {
+    let mut pair = Pair::new();
+    assert_eq!(pair.run(60, [&[Data, Hellos], DESIGNATED]), "nothing");
+    assert_eq!(pair.problem(), "no BPDU arrives on trunks/west");
+}
+
+#[test]
+fn one_way_underlay_cuts_both_ends_and_bounces_only_a_blocked_port() {
+    for (east, bounces) in [(BLOCKED, [0, 1]), (ROOT_PORT, [0, 0])] {
+        let mut pair = Pair::joined(east);
+        pair.run(3, [&[Bpdus, Data], east]);
+        assert_eq!(
+            (pair.gates.map(|(_, gate)| gate), pair.bounces),
+            ([Gate::default(); 2], bounces)
+        );
+    }
+}
+
+#[test]
+fn after_a_stall_bpdus_pass_before_data() {
+    let mut pair = Pair::joined(ROOT_PORT);
+    pair.now += Duration::from_secs(2);
+    assert_eq!(pair.passes(), "nothing");
+    assert_eq!(
+        [1, 1, 2].map(|time| pair.run(time, [DESIGNATED, ROOT_PORT])),
+        ["BPDUs", "BPDUs", "data"]
+    );
+}
+
+#[test]
+fn returning_port_sends_no_bpdu_across_until_it_forwards() {
+    let mut pair = Pair::joined(ROOT_PORT);
+    pair.set_link(WEST, Link::Down);
+    assert_eq!(pair.run(1, [BLOCKED, DESIGNATED]), "nothing");
+    pair.set_link(WEST, Link::Up);
+    assert_eq!(
+        [30, 1].map(|time| pair.run(time, [&[Bpdus, Hellos], DESIGNATED])),
+        ["nothing", "BPDUs"]
+    );
+}
+
+#[test]
+fn claim_through_the_switches_shows_a_loop_and_stops_data() {
+    let mut pair = Pair::joined(ROOT_PORT);
+    assert_eq!(pair.run(1, [APART, ROOT_PORT]), "BPDUs");
+    assert_eq!(pair.run(1, [DESIGNATED, BLOCKED]), "data");
+}
+
+#[test]
+fn deaf_trunk_stays_cut_until_its_switch_is_heard() {
+    let mut pair = Pair::joined(BLOCKED);
+    assert_eq!(pair.run(6, [BLOCKED, BLOCKED]), "nothing");
+    assert_eq!(pair.run(90, [BLOCKED, DESIGNATED]), "nothing");
+    assert_eq!(pair.run(3, [APART, APART]), "BPDUs");
+}
+
+#[test]
+fn mute_trunk_stays_cut_until_claims_pass_both_ways() {
+    let mut pair = Pair::joined(BLOCKED);
+    assert_eq!(pair.run(9, [DESIGNATED, &[Bpdus, Hellos]]), "nothing");
+    assert_eq!(pair.run(62, [DESIGNATED, APART]), "nothing");
+    assert!(pair.problem().contains("one direction"));
+    assert_eq!(pair.run(1, [APART, APART]), "BPDUs");
+}
+
+#[test]
+fn prepared_drain_cuts_for_a_while_unless_the_tree_uses_the_pseudowire() {
+    let mut pair = Pair::joined(BLOCKED);
+    pair.drains[WEST] = Drain::Prepared(1);
+    assert_eq!(pair.run(1, [DESIGNATED, BLOCKED]), "nothing");
+    assert_eq!([14, 2].map(|time| pair.run(time, [APART, APART])), ["nothing", "BPDUs"]);
+
+    let mut pair = Pair::joined(ROOT_PORT);
+    for (drain, passes) in [(Drain::Prepared(1), "data"), (Drain::Drained, "nothing")] {
+        pair.drains[WEST] = drain;
+        assert_eq!(pair.run(1, [DESIGNATED, ROOT_PORT]), passes);
+    }
+}
