@@ -24,7 +24,7 @@ from .chaos_faults import KINDS
 from .chaos_status import PASSING, StatusJudge, contradictions, is_out_of_step, quote
 from .pair import GATEWAYS
 from .rack import PATIENCE, ROLES, VIDS
-from .two_switches import Rstp, Stp
+from .two_switches import SWITCHES, Rstp, Stp
 
 _MAX_FAILURES = 10
 _LOG_LINES = 150  # of each member, for a failure
@@ -45,6 +45,15 @@ def schedule(seed, kinds):
         yield from draw.sample(deck, len(deck))
 
 
+def were_under_way(strays, ticks):
+    """True if the stray frames were sent within so many ticks, stayed with their tenant, and came only once more."""
+    numbers = [stray.number for stray in strays]
+    return (max(numbers) - min(numbers) < ticks
+            and len({(stray.way, stray.place, stray.number) for stray in strays}) == len(strays)
+            and all(stray.fault in ("duplicated", "misdelivered") and stray.place in (*SWITCHES, f"{stray.way.split()[0]} VM")
+                    for stray in strays))
+
+
 class Chaos:
     """A rack under load, with the choices and expectations that faults are written in."""
 
@@ -54,6 +63,7 @@ class Chaos:
         self.steps = []
         self.snapshots = {name: [] for name in ROLES}
         self._deleted_writes = 0
+        self._strays_before_move = None
         rack.form(silent=_SILENT_TENANTS)
         self.judge = StatusJudge(rack, _STATUS_SECONDS)
         self.writer = Writer(rack.gateways.values(), [os.environ["SLUICE"]], interval=1.5, timeout=2)
@@ -82,6 +92,24 @@ class Chaos:
         kept.append(self.rack.snapshot(name, lacks_witness))
         if len(kept) > _KEPT_SNAPSHOTS:
             shutil.rmtree(kept.pop(1).folder)  # the oldest stays
+
+    def restore_root_port(self, repair):
+        """Makes a repair after which a switch may exchange one working root port for a better one."""
+        if getattr(self.rack, "protocol", None) is Rstp:
+            if violations := self.rack.violations():
+                raise LabError(violations)
+            self._strays_before_move = len(self.rack.streams.strays)
+        repair()
+
+    def _frame_violations(self):
+        """RSTP opens a new root port at once, so the frames under way can arrive once more, also with plain cables."""
+        violations, streams = self.rack.violations(), self.rack.streams
+        first, self._strays_before_move = self._strays_before_move, None
+        strays = [] if first is None else streams.strays[first:]
+        if strays and not streams.overruns and were_under_way(strays, self.rack.PER_SECOND // 2):
+            self.note(f"RSTP has repeated {len(strays)} frames")
+            return []
+        return violations.splitlines()
 
     def _dwell(self):
         if self.chance(_DWELL_CHANCE):
@@ -159,7 +187,7 @@ class Chaos:
             self._recover()
         except (LabError, subprocess.TimeoutExpired) as error:
             problems.append(str(error))
-        problems += rack.violations().splitlines() + self.judge.violations()
+        problems += self._frame_violations() + self.judge.violations()
         story = "; ".join(f"+{when - began:.0f} s {step}" for when, step in self.steps)
         lag, self.judge.longest = self.judge.longest, 0
         rack.report.check(f"{title}, {kind}: {story} ({time.time() - began:.0f} s, status {lag} s late)",

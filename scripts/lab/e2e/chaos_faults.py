@@ -169,22 +169,23 @@ def management_switch(chaos):
     switch_on()
 
 
-def _data_switch(chaos, switch):
+def _data_switch_off(chaos, switch):
     chaos.note(f"the {switch} switch is off")
     switch_on = chaos.rack.switch_off(switch)
     chaos.expect_traffic_or_alarm()
     chaos.linger(0, 2)
-    switch_on()
+    return switch_on
 
 
 @fault(1)
 def underlay_switch(chaos):
-    _data_switch(chaos, "underlay")
+    switch_on = _data_switch_off(chaos, "underlay")
+    switch_on()
 
 
 @fault(1)
 def trunk_switch(chaos):
-    _data_switch(chaos, "trunk")
+    chaos.restore_root_port(_data_switch_off(chaos, "trunk"))
 
 
 # Ports that keep their carrier.
@@ -245,7 +246,7 @@ def direct_cable(chaos):
     plug = chaos.rack.pull((WEST, DIRECT))
     chaos.expect_traffic()
     chaos.expect_true_status("redundant", "no-backup")
-    plug()
+    chaos.restore_root_port(plug)
 
 
 @fault(2, _TREES)
@@ -254,7 +255,7 @@ def one_switch(chaos):
     chaos.note(f"the {switch} switch is off")
     switch_on = chaos.rack.switch_off(switch)
     chaos.expect_traffic_except({way for way in chaos.rack.streams.ways if switch in way.split()})
-    switch_on()
+    chaos.restore_root_port(switch_on)
 
 
 @fault(2, ("ring",))

@@ -1,8 +1,10 @@
-"""The rules by which chaos compares status with the frames."""
+"""The rules by which chaos judges status and stray frames."""
 
 import unittest
 
+from lab.e2e.chaos import were_under_way
 from lab.e2e.chaos_status import Status, Streaks, contradictions
+from lab.tally import Stray
 
 
 def status(health: str, *states: str) -> Status:
@@ -31,3 +33,13 @@ class StatusTest(unittest.TestCase):
         streaks = Streaks(2)
         reached = ["".join(streaks.add(found)) for found in ("a", "ab", "b", "ab", "ab", "a")]
         self.assertEqual(reached, ["", "", "", "b", "", "a"])
+
+
+class StrayTest(unittest.TestCase):
+    def test_a_new_root_port_excuses_no_loop_leak_or_lasting_duplicate(self) -> None:
+        first = Stray("red east to all", "west", "duplicated", 10, 0)
+        for place, fault, number, is_excused in (
+                ("red VM", "duplicated", 17, True), ("red VM", "duplicated", 18, False), ("west", "duplicated", 10, False),
+                ("blue VM", "misdelivered", 10, False), ("east", "in VLAN 7", 10, False)):
+            with self.subTest(place=place, fault=fault, number=number):
+                self.assertEqual(were_under_way([first, Stray(first.way, place, fault, number, 0)], 8), is_excused)
