@@ -77,7 +77,8 @@ impl LeaseKeeper {
             protocols: OnceLock::new(),
             claims: Mailbox::default(),
             hellos: Inbox::default(),
-            drain: Mutex::default(),
+            // A drained host that restarts must not block the other trunk before it has read the log.
+            drain: Mutex::new(Drain::Drained),
         }
     }
 

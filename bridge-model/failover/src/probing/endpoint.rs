@@ -46,11 +46,11 @@ impl Endpoint {
     pub(super) fn new(plan: Plan) -> Self {
         Self {
             paths: plan.peers.iter().map(Path::new).collect(),
+            bpdu_at: plan.expects_bpdus.then_some(Duration::ZERO),
             plan,
             sweep: Sweep::default(),
             counters: BTreeMap::new(),
             overrun_at: None,
-            bpdu_at: None,
             has_received: false,
             withdrawal: None,
             lacking: BTreeMap::new(),

@@ -18,6 +18,8 @@ pub(super) struct Plan {
     pub(super) signal: Signal,
     /// The mode is `stp-transparent`.
     pub(super) has_tree: bool,
+    /// The trunk has a pseudowire, which requires its switch port to send BPDUs.
+    pub(super) expects_bpdus: bool,
     /// The VLANs that the endpoint shares with any peer.
     pub(super) vids: VlanSet,
     /// The endpoint carries a linked VLAN that no peer does, so it cannot be withdrawn as a whole.
@@ -112,6 +114,7 @@ pub(super) fn plans(host: Host<'_>) -> Vec<Plan> {
                 gateway_bridge: gateway.name.clone(),
                 signal: if gateway.trunk_probes { Signal::Probes } else { Signal::Claims },
                 has_tree: has_tree(gateway),
+                expects_bpdus: gateway.pseudowire,
                 is_irreplaceable: vids != own.vids,
                 vids,
                 peers,

@@ -360,7 +360,7 @@ impl Session {
         let (state, host, trunk) = (self.state, host, trunk).min((far.state, sibling, far_trunk));
         let hears_claims = self.sent.as_ref().is_some_and(|sent| sent.hears_claims);
         Some(match state {
-            State::Drained => format!("{host} is drained, or about to be"),
+            State::Drained => format!("{host} is starting, drained or about to be drained"),
             State::TrunkDown => format!("trunks/{trunk} is down"),
             State::Stalled => format!("a worker of {host} has stalled"),
             State::NoTree => format!("no BPDU arrives on trunks/{trunk}"),
