@@ -403,7 +403,7 @@ impl PuntReason {
             Self::Fragment => "fragment",
             Self::UnderlayMembership => "underlay_membership",
             Self::HostMessage => "host_message",
-            Self::Pseudowire => "pseudowire",
+            Self::Pseudowire => "pseudowire_packet",
         }
     }
 

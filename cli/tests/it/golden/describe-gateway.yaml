@@ -29,6 +29,7 @@ resource:
       action: pass
     trunkProbes: false
     failoverWithoutWitness: false
+    pseudowire: false
 referrers:
 - trunks/trunk0
 - trunks/trunk1

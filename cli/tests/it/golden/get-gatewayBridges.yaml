@@ -29,5 +29,6 @@ resources:
       action: pass
     trunkProbes: false
     failoverWithoutWitness: false
+    pseudowire: false
 nextPageToken: ""
 revision: "57"

@@ -23,6 +23,8 @@ macro_rules! rules {
                 TopologyError::MlagNeedsLacp { .. } => "MlagNeedsLacp",
                 // Only a site key that needs log version 2 can break this rule.
                 TopologyError::ProbesNeedMode { .. } => "ProbesNeedMode",
+                // Only `pseudowire`, which needs log version 4, can break this rule.
+                TopologyError::PseudowireUnfit { .. } => "PseudowireUnfit",
                 // Only `mirrorTo`, which needs log version 2, can break this rule.
                 TopologyError::MirrorTaken { .. } => "MirrorTaken",
                 // Out-of-range values do not decode, so no entry holds them.
