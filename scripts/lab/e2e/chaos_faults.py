@@ -270,9 +270,14 @@ def one_trunk(chaos):
 
 def _silent_tree_port(chaos, switch, name, direction):
     chaos.note(f"frames {direction} the {switch} trunk of {name} are lost")
-    with _silenced(*chaos.rack.ends(switch, name), direction):
+    with contextlib.ExitStack() as repairs, _silenced(*chaos.rack.ends(switch, name), direction):
         chaos.linger(0, 2 * chaos.rack.protocol.AGE_SECONDS)
         chaos.expect_traffic()
+        # The blocked port has opened unseen. Any cable that now healed with its carrier up would close a loop.
+        if (switch, direction) == (EAST, "to and from"):
+            chaos.note("the cable is replaced")
+            repairs.callback(chaos.rack.pull((switch, name)))
+            chaos.linger(1, 2)
 
 
 @fault(2, ("ring",), needs_xdp=True)
