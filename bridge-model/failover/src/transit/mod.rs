@@ -84,8 +84,8 @@ pub enum Action {
     Gate(InterfaceId, Gate),
     /// Flush the MACs behind the trunks of this gateway bridge.
     Flush(Name),
-    /// Data has begun or ceased to cross the pseudowire of this gateway bridge. Flush and announce its VLANs, and
-    /// [tell the prober](crate::probing::Prober::set_joined).
+    /// Data has begun or ceased to cross the pseudowire of this gateway bridge, or its switch port has opened.
+    /// Flush and announce its VLANs, and [tell the prober](crate::probing::Prober::set_joined).
     Rerouted(Name),
 }
 

@@ -48,7 +48,7 @@ impl Plan {
 #[derive(Debug, Default)]
 struct Port {
     up_since: Duration,
-    /// This process saw the link come up. At a start, the port may long have been forwarding.
+    /// This process saw the link come up, and has not yet seen the port open. At a start, it may long have been open.
     is_new: bool,
     /// When the port first delivered data or a claim.
     opened_at: Option<Duration>,
@@ -169,6 +169,13 @@ impl Session {
         self.watch_port(now, readings.active.get(&self.plan.trunk));
         let state = self.obstacle(now, readings, drain).unwrap_or_else(|| self.progress(now));
         self.enter(now, state, actions);
+        // Earlier announcements were discarded, and a port that opens as an edge port signals no topology change.
+        if let Some(port) =
+            self.port.as_mut().filter(|port| port.is_new && port.opened_at.is_some())
+        {
+            port.is_new = false;
+            actions.push(Action::Rerouted(self.plan.gateway.clone()));
+        }
     }
 
     /// Ends the session of a pseudowire that has left the site.

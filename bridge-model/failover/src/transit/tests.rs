@@ -62,13 +62,15 @@ struct Pair {
     machines: [Transit; 2],
     gates: [(InterfaceId, Gate); 2],
     bounces: [u32; 2],
+    reroutes: [u32; 2],
     drains: [Drain; 2],
 }
 
 impl Pair {
     fn new() -> Self {
-        let (now, gates, bounces, drains) = Default::default();
-        let mut pair = Self { now, machines: [1, 2].map(Transit::new), gates, bounces, drains };
+        let (now, gates, bounces, reroutes, drains) = Default::default();
+        let mut pair =
+            Self { now, machines: [1, 2].map(Transit::new), gates, bounces, reroutes, drains };
         pair.set_link(WEST, Link::Up);
         pair.set_link(EAST, Link::Up);
         pair
@@ -127,6 +129,7 @@ impl Pair {
         for action in self.machines[end].handle(now, Event::Tick(&readings)) {
             match action {
                 Action::Gate(id, gate) => self.gates[end] = (id, gate),
+                Action::Rerouted(_) => self.reroutes[end] += 1,
                 Action::Bounce(..) => self.bounces[end] += 1,
                 Action::Send(_, hello) if gets[other].contains(&Hellos) => {
                     self.machines[other]
@@ -171,6 +174,16 @@ fn one_way_underlay_cuts_both_ends_and_bounces_only_a_blocked_port() {
             ([Gate::default(); 2], bounces)
         );
     }
+}
+
+#[test]
+fn bounced_port_gets_announcements_once_it_delivers_data() {
+    let mut pair = Pair::joined(BLOCKED);
+    pair.set_link(WEST, Link::Down);
+    pair.run(3, [BLOCKED, BLOCKED]);
+    let before = pair.reroutes[EAST];
+    pair.run(3, [BLOCKED, DESIGNATED]);
+    assert_eq!(pair.reroutes[EAST], before + 1);
 }
 
 #[test]
