@@ -14,7 +14,7 @@ use wire::sender::{
     DHCP_CLIENT_PORT, DHCP_SERVER_PORT, DHCPV6_CLIENT_PORT, DHCPV6_SERVER_PORT, Message, Sender,
 };
 
-use self::prefixes::{PrefixTable, Ranges};
+use self::prefixes::{PrefixTable, Ranges, Words};
 use super::{ClassEntry, Image};
 
 /// The IPv4 link-local addresses, without that of the metadata service of clouds.
@@ -25,6 +25,14 @@ const LINK_LOCAL_V4: [(Ipv4Addr, Ipv4Addr); 2] = [
 /// `fe80::/10`.
 const LINK_LOCAL_V6: (u128, u128) = (0xfe80 << 112, (0xfec0 << 112) - 1);
 const PROTOCOL_TCP: u8 = 6;
+/// By IPv6 next header, the bits of the destination port that rule out DHCP, as a little-endian load gives them. Other
+/// headers than TCP and UDP have none, so one test covers both fields.
+const ORDINARY_PORT_BITS: &[u16; 256] = &{
+    let mut bits = [0; 256];
+    bits[PROTOCOL_TCP as usize] = u16::MAX;
+    bits[PROTOCOL_UDP as usize] = !(DHCPV6_SERVER_PORT | DHCPV6_CLIENT_PORT).swap_bytes();
+    bits
+};
 
 /// Why a source guard refuses a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,8 +58,8 @@ impl Violation {
 /// A source guard as the packet path reads it. An ordinary packet touches one table's fields and one of its slots.
 #[derive(Debug)]
 pub(crate) struct GuardImage {
-    table_v4: PrefixTable<u32>,
-    table_v6: PrefixTable<u128>,
+    table_v4: PrefixTable<1>,
+    table_v6: PrefixTable<2>,
     allowed_v4: Ranges<u32>,
     allowed_v6: Ranges<u128>,
     dhcp_server: bool,
@@ -68,12 +76,12 @@ impl GuardImage {
                 _ => {}
             }
         }
-        let words =
-            v4.iter().map(|(first, last)| (!(first ^ last).swap_bytes(), first.swap_bytes()));
-        let table_v4 = PrefixTable::new(words.collect());
-        let words =
-            v6.iter().map(|(first, last)| (!(first ^ last).swap_bytes(), first.swap_bytes()));
-        let table_v6 = PrefixTable::new(words.collect());
+        let words = |bits: u32| [bits.swap_bytes().into()];
+        let prefixes = v4.iter().map(|(first, last)| (words(!(first ^ last)), words(*first)));
+        let table_v4 = PrefixTable::new(prefixes.collect());
+        let words = |bits: u128| ipv6_words(&bits.to_be_bytes(), 0);
+        let prefixes = v6.iter().map(|(first, last)| (words(!(first ^ last)), words(*first)));
+        let table_v6 = PrefixTable::new(prefixes.collect());
         if !v4.iter().any(|(first, _)| Ipv4Addr::from_bits(*first).is_link_local()) {
             v4.extend(LINK_LOCAL_V4.map(|(first, last)| (first.to_bits(), last.to_bits())));
         }
@@ -133,22 +141,30 @@ impl GuardImage {
             && (rules_out(head[25], DHCP_SERVER_PORT | DHCP_CLIENT_PORT)
                 || head[11] != PROTOCOL_UDP
                 || head[24] != 0)
-            && self.table_v4.contains(u32::from_le_bytes(field(head, 14)))
+            && self
+                .table_v4
+                .contains([u32::from_le_bytes(field(head, 14)).into()], self.table_v4.mask)
     }
 
-    /// The same for TCP and UDP over IPv6 without extension headers.
+    /// The same for TCP and UDP over IPv6 without extension headers. `mask` is the [guard's](Self::ipv6_mask).
     #[inline(always)]
-    pub(crate) fn passes_ipv6(&self, frame: &[u8], pop: usize) -> bool {
+    pub(crate) fn passes_ipv6(&self, frame: &[u8], pop: usize, mask: Words<2>) -> bool {
         let Some(head) = head::<46>(frame, pop) else { return false };
         field(head, 0) == [0x86, 0xdd]
-            && (head[8] == PROTOCOL_TCP
-                || head[8] == PROTOCOL_UDP
-                    && !matches!(
-                        u16::from_be_bytes(field(head, 44)),
-                        DHCPV6_SERVER_PORT | DHCPV6_CLIENT_PORT
-                    ))
-            && self.table_v6.contains(u128::from_le_bytes(field(head, 10)))
+            && ORDINARY_PORT_BITS[usize::from(head[8])] & u16::from_le_bytes(field(head, 44)) != 0
+            && self.table_v6.contains(ipv6_words(head, 10), mask)
     }
+
+    /// Returns the mask of the IPv6 prefixes that the fast path knows.
+    #[inline(always)]
+    pub(crate) const fn ipv6_mask(&self) -> Words<2> {
+        self.table_v6.mask
+    }
+}
+
+#[inline(always)]
+fn ipv6_words(bytes: &[u8], at: usize) -> Words<2> {
+    [u64::from_le_bytes(field(bytes, at)), u64::from_le_bytes(field(bytes, at + 8))]
 }
 
 #[inline(always)]

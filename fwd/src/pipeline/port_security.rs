@@ -83,12 +83,26 @@ fn pass_leading<F: Frame, const POP: usize>(guard: &GuardImage, frames: &[F]) ->
         #[inline(always)]
         |frame| guard.passes_ipv4(frame, POP),
     );
-    let rest = skip_passing(
-        rest,
-        #[inline(always)]
-        |frame| guard.passes_ipv6(frame, POP),
-    );
+    // At most one half of a mask is partial. A loop for each case applies only that half.
+    let rest = match guard.ipv6_mask() {
+        [_, u64::MAX] => skip_ipv6::<F, POP>(guard, rest, [u64::MAX; 2]),
+        [first, 0] => skip_ipv6::<F, POP>(guard, rest, [first, 0]),
+        [_, second] => skip_ipv6::<F, POP>(guard, rest, [u64::MAX, second]),
+    };
     frames.len() - rest.len()
+}
+
+#[inline(always)]
+fn skip_ipv6<'f, F: Frame, const POP: usize>(
+    guard: &GuardImage,
+    frames: &'f [F],
+    mask: [u64; 2],
+) -> &'f [F] {
+    skip_passing(
+        frames,
+        #[inline(always)]
+        |frame| guard.passes_ipv6(frame, POP, mask),
+    )
 }
 
 /// Skips the leading groups of [`UNROLL`] frames that all pass.
@@ -112,7 +126,7 @@ fn check_each<F: Frame>(image: &Image, frames: &[F], scratch: &mut Scratch, firs
     for (index, frame) in (first..BURST).zip(frames.get(first..).unwrap_or_default()) {
         let Some(guard) = image.source_guard(&scratch.class(index).entry()) else { continue };
         let (bytes, pop) = (frame.bytes(), scratch.rx_metas[index].pop());
-        if guard.passes_ipv4(bytes, pop) || guard.passes_ipv6(bytes, pop) {
+        if guard.passes_ipv4(bytes, pop) || guard.passes_ipv6(bytes, pop, guard.ipv6_mask()) {
             continue;
         }
         std::hint::cold_path();

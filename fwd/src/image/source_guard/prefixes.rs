@@ -1,8 +1,6 @@
 //! Sets of IP prefixes: a complete one to search, and a hash table that finds most addresses in one probe.
 #![expect(clippy::inline_always, reason = "in the loop over a burst")]
 
-use std::ops::BitAnd;
-
 /// Disjoint ranges of addresses as (first, last), ascending.
 #[derive(Debug)]
 pub(super) struct Ranges<A>(Box<[(A, A)]>);
@@ -26,76 +24,48 @@ impl<A: Copy + Ord> Ranges<A> {
     }
 }
 
-/// An address as a little-endian load from a packet gives it.
-pub(super) trait Word: Copy + Ord + From<u8> + BitAnd<Output = Self> {
-    /// Multiplicative hashing. With an odd `factor` no two words have the same hash, so a table can hold the hashes.
-    fn hash(self, factor: u64) -> Self;
-    /// The upper bits of a hash: 64 minus `shift` of them, from 1 to 32.
-    fn upper_bits(self, shift: u32) -> usize;
-}
-
-#[expect(clippy::cast_possible_truncation, reason = "the lower half of an odd factor is odd")]
-impl Word for u32 {
-    #[inline(always)]
-    fn hash(self, factor: u64) -> Self {
-        self.wrapping_mul(factor as Self)
-    }
-
-    #[inline(always)]
-    fn upper_bits(self, shift: u32) -> usize {
-        self.wrapping_shr(shift) as usize
-    }
-}
-
-#[expect(clippy::cast_possible_truncation, reason = "works on the two halves")]
-impl Word for u128 {
-    #[inline(always)]
-    fn hash(self, factor: u64) -> Self {
-        let (low, high) = (self as u64, (self >> 64) as u64);
-        Self::from((low ^ high).wrapping_mul(factor)) << 64 | Self::from(low)
-    }
-
-    #[inline(always)]
-    fn upper_bits(self, shift: u32) -> usize {
-        ((self >> 64) as u64).wrapping_shr(shift) as usize
-    }
-}
+/// An address or mask as little-endian loads from a packet give it: one word for IPv4, two for IPv6.
+pub(super) type Words<const N: usize> = [u64; N];
 
 /// The prefixes of a set's most common length, except the few that collide. A lookup reads one slot.
 #[derive(Debug)]
-pub(super) struct PrefixTable<W> {
-    mask: W,
+pub(super) struct PrefixTable<const N: usize> {
+    pub(super) mask: Words<N>,
     factor: u64,
-    shift: u32,
-    /// The hashes, in a power of two of slots. A free slot repeats another hash.
-    slots: Box<[W]>,
+    /// The networks, in a power of two of slots of `N` words. A free slot repeats another network.
+    slots: Box<[u64]>,
 }
 
 /// With these, 100 random addresses rarely have a collision.
 const SLOTS_PER_PREFIX: usize = 16;
 const FACTORS_TRIED: u32 = 64;
 
-impl<W: Word> PrefixTable<W> {
+/// Multiplicative hashing. The upper half of the product depends on all bits, and needs no shift.
+#[inline(always)]
+fn hash<const N: usize>(network: Words<N>, factor: u64) -> usize {
+    let sum = network.iter().fold(0, |sum: u64, word| sum.wrapping_add(*word));
+    ((u128::from(sum) * u128::from(factor)) >> 64) as usize
+}
+
+impl<const N: usize> PrefixTable<N> {
     /// Builds the table from pairs of mask and network.
-    pub(super) fn new(mut prefixes: Vec<(W, W)>) -> Self {
+    pub(super) fn new(mut prefixes: Vec<(Words<N>, Words<N>)>) -> Self {
         prefixes.sort_unstable();
         let Some(common) = prefixes.chunk_by(|a, b| a.0 == b.0).max_by_key(|same| same.len())
         else {
-            // No hash is 1 under a mask of 0.
-            return Self { mask: W::from(0), factor: 1, shift: 63, slots: [W::from(1)].into() };
+            // No word is 1 under a mask of 0.
+            return Self { mask: [0; N], factor: 1, slots: [1; N].into() };
         };
         let (mask, filler) = common[0];
         let count = (common.len() * SLOTS_PER_PREFIX).next_power_of_two();
-        let shift = u64::BITS - count.ilog2();
         let attempt = |number| {
             let factor = 0x9e37_79b9_7f4a_7c15_u64.wrapping_pow(number);
-            let mut slots = vec![filler.hash(factor); count];
+            let mut slots = vec![filler; count];
             for (_, network) in common {
-                let hash = network.hash(factor);
-                slots[hash.upper_bits(shift)] = hash;
+                slots[hash(*network, factor) / N % count] = *network;
             }
-            let table = Self { mask, factor, shift, slots: slots.into() };
-            (common.iter().filter(|(_, network)| !table.contains(*network)).count(), table)
+            let table = Self { mask, factor, slots: slots.into_flattened().into() };
+            (common.iter().filter(|(_, network)| !table.contains(*network, mask)).count(), table)
         };
         let mut best = attempt(1);
         for number in 2..=FACTORS_TRIED {
@@ -107,16 +77,20 @@ impl<W: Word> PrefixTable<W> {
         best.1
     }
 
+    /// Looks up an address. `mask` is the table's, and is an argument so that a loop can make it a constant.
     #[inline(always)]
-    pub(super) fn contains(&self, address: W) -> bool {
-        let hash = (address & self.mask).hash(self.factor);
-        let Some(last) = self.slots.len().checked_sub(1) else { return false };
-        self.slots.get(hash.upper_bits(self.shift) & last) == Some(&hash)
+    pub(super) fn contains(&self, address: Words<N>, mask: Words<N>) -> bool {
+        let network: Words<N> = std::array::from_fn(|word| address[word] & mask[word]);
+        let Some(last) = self.slots.len().checked_sub(N) else { return false };
+        let at = hash(network, self.factor) & last;
+        // Sliced in this order, no bounds check depends on the address.
+        let stored = |word: usize| self.slots.get(word..)?.get(..=last)?.get(at);
+        (0..N).all(|word| stored(word) == Some(&network[word]))
     }
 
     /// Always true. A loop that tests this first needs no bounds check.
     #[inline(always)]
     pub(super) fn has_slots(&self) -> bool {
-        !self.slots.is_empty()
+        self.slots.len() >= N
     }
 }
