@@ -121,8 +121,14 @@ pub trait Io {
     /// descheduled in a driver call.
     fn now(&self, before: u64) -> u64;
 
-    /// A deep copy with headroom of its own; `None` if there is no free buffer.
-    fn copy(&mut self, frame: &Self::Frame) -> Option<Self::Frame>;
+    /// Returns a new frame with this content and with headroom; `None` if there is no free buffer that fits.
+    fn allocate(&mut self, content: &[u8]) -> Option<Self::Frame>;
+
+    /// Returns a deep copy; `None` if the frame is chained or there is no free buffer.
+    #[inline]
+    fn copy(&mut self, frame: &Self::Frame) -> Option<Self::Frame> {
+        if frame.is_contiguous() { self.allocate(frame.bytes()) } else { None }
+    }
 
     /// Like [`copy`](Self::copy), but also `None` if the TX buffers may hold this worker's whole share of the pool. The
     /// pipeline then sends them, and calls `copy`.

@@ -197,7 +197,7 @@ impl Io for HeapIo {
         before + self.ticks_per_frame * self.sent_frames()
     }
 
-    fn copy(&mut self, frame: &HeapFrame) -> Option<HeapFrame> {
+    fn allocate(&mut self, content: &[u8]) -> Option<HeapFrame> {
         if self.pool.is_some_and(|pool| self.copied >= pool + self.sent_frames()) {
             return None;
         }
@@ -205,7 +205,7 @@ impl Io for HeapIo {
             *left = left.checked_sub(1)?;
         }
         self.copied += 1;
-        Some(HeapFrame::new(frame.bytes()))
+        Some(HeapFrame::new(content))
     }
 
     fn transmit(&mut self, interface: InterfaceId, frames: &mut FrameBurst<HeapFrame>) {

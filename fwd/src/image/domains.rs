@@ -150,6 +150,7 @@ impl Domains {
             bridge_ports: BridgePortRange::new(first, count),
             flood: lists.map(|list| list.first),
             flood_count: lists.map(|list| list.count),
+            flood_peers: lists.map(|list| list.peers(&self.floods, &self.bridge_ports)),
             drops_over_limit: over == OverLimit::Drop,
             suppresses: fid.suppress,
             has_rate_limits: !fid.rate_limits.is_empty(),

@@ -1,21 +1,21 @@
 //! The flood lists of a learning domain.
 
-use bridge_model::compile::{BridgePortRoute, FidTable, Tables};
+use bridge_model::compile::{BridgePortRoute, FidTable, TUNNEL_GROUP, Tables};
 use bridge_model::topology::MacPolicy;
-use bridge_model::types::BridgePortId;
+use bridge_model::types::{BridgePortId, Fid};
 
 use super::error::{ImageError, dangling, index_u32};
-use super::{BridgePortImage, ClassEntry, Image};
+use super::{BridgePortImage, ClassEntry, Flood, Image};
 
 /// Iterates over the usable bridge ports of a flood list. Iterator adapters would cost a call for every copy.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Targets<'i> {
-    pub(super) image: &'i Image,
-    pub(super) list: std::slice::Iter<'i, u32>,
+    image: &'i Image,
+    list: std::slice::Iter<'i, u32>,
     /// The index of the ingress bridge port, which is skipped.
-    pub(super) from: usize,
+    from: usize,
     /// The class whose split horizon applies; none does if its group is 0.
-    pub(super) split_horizon: ClassEntry,
+    split_horizon: ClassEntry,
 }
 
 impl<'i> Iterator for Targets<'i> {
@@ -37,6 +37,70 @@ impl<'i> Iterator for Targets<'i> {
     }
 }
 
+/// A flood list in two parts, as indices of bridge ports.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FloodList<'i> {
+    pub(crate) ports: &'i [u32],
+    /// The tunnels at the end of the list. A frame from a tunnel has none, and any other goes to all that are up.
+    pub(crate) peers: &'i [u32],
+}
+
+impl Image {
+    #[inline]
+    fn whole_flood_list(&self, fid: Fid, list: Flood) -> &[u32] {
+        let Some(fid) = self.fids.get(fid.index()) else { return &[] };
+        let first = fid.flood[list as usize] as usize;
+        self.floods
+            .get(first..first + usize::from(fid.flood_count[list as usize]))
+            .unwrap_or_default()
+    }
+
+    /// Returns the flood list for frames of `class`.
+    #[inline]
+    pub(crate) fn flood_list(&self, class: &ClassEntry, list: Flood) -> FloodList<'_> {
+        let (fid, all) = (class.word.fid(), self.whole_flood_list(class.word.fid(), list));
+        let peers = self.fids.get(fid.index()).map_or(0, |fid| fid.flood_peers[list as usize]);
+        let (ports, peers) = all.split_at(all.len().saturating_sub(peers.into()));
+        let from = self.bridge_port(class.bridge_ports, class.word.bridge_port());
+        if class.group == TUNNEL_GROUP {
+            FloodList { ports, peers: &[] }
+        } else if from.is_some_and(BridgePortImage::is_local) {
+            FloodList { ports, peers }
+        } else {
+            // The ingress port leaves by a tunnel, and so may be among the peers.
+            FloodList { ports: all, peers: &[] }
+        }
+    }
+
+    /// Returns the bridge ports of `list` that get a frame of `class`: not its ingress port, peers that are down, or
+    /// those that [split horizon](BridgePortImage::violates_split_horizon) forbids.
+    #[inline]
+    pub(crate) fn targets_among<'i>(&'i self, class: ClassEntry, list: &'i [u32]) -> Targets<'i> {
+        let from = class.bridge_ports.index(class.word.bridge_port());
+        Targets { image: self, list: list.iter(), from, split_horizon: class }
+    }
+
+    /// Returns the bridge ports that a frame of `class` is flooded to.
+    #[inline]
+    pub(crate) fn flood_targets(
+        &self,
+        class: ClassEntry,
+        list: Flood,
+    ) -> impl Iterator<Item = &BridgePortImage> {
+        let FloodList { ports, peers } = self.flood_list(&class, list);
+        self.targets_among(class, ports).chain(self.targets_among(class, peers))
+    }
+
+    /// Returns the [flood targets](Self::flood_targets) that there would be without split horizon.
+    #[inline]
+    pub(crate) fn flood_candidates(&self, class: ClassEntry, list: Flood) -> Targets<'_> {
+        self.targets_among(
+            ClassEntry { group: 0, ..class },
+            self.whole_flood_list(class.word.fid(), list),
+        )
+    }
+}
+
 /// The position of one flood list in the array shared by all domains.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct List {
@@ -44,8 +108,17 @@ pub(super) struct List {
     pub(super) count: u16,
 }
 
+impl List {
+    /// Counts the list's [peers](FloodList::peers).
+    pub(super) fn peers(self, floods: &[u32], bridge_ports: &[BridgePortImage]) -> u16 {
+        let list = floods[self.first as usize..][..self.count.into()].iter().rev();
+        let peers = list.take_while(|index| bridge_ports[**index as usize].group() == TUNNEL_GROUP);
+        u16::try_from(peers.count()).unwrap_or(0)
+    }
+}
+
 /// Appends the flood lists of a domain whose bridge ports begin at index `bridge_ports`, and returns them indexed by
-/// [`Flood`](super::Flood). `group` is the index of its flood group.
+/// [`Flood`]. `group` is the index of its flood group.
 pub(super) fn append(
     fid: &FidTable,
     bridge_ports: u32,

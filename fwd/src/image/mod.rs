@@ -49,6 +49,7 @@ pub(crate) use bridge_port::{BridgePortImage, Push, WideBridgePort};
 pub use build::ImageParts;
 pub(crate) use class::{BridgePortRange, ClassEntry, ClassKind, ClassTable, ClassWord, WideClass};
 pub use error::ImageError;
+pub(crate) use flood::FloodList;
 pub(crate) use lag::{LagImage, LagMemberImage};
 pub(crate) use peer::{Format, PathImage, PeerImage};
 pub(crate) use source_guard::GuardImage;
@@ -236,6 +237,8 @@ pub(crate) struct FidImage {
     /// The start offset in `floods` and the length of each flood list, indexed by [`Flood`].
     flood: [u32; 2],
     flood_count: [u16; 2],
+    /// Number of [peers](FloodList::peers) in each list.
+    flood_peers: [u16; 2],
     /// Whether frames from MACs beyond the domain's MAC limit are dropped.
     pub(crate) drops_over_limit: bool,
     /// ARP/ND suppression is on.
@@ -386,17 +389,6 @@ impl Image {
         }
     }
 
-    /// Returns the bridge ports that a frame of `class` is flooded to: the [candidates](Self::flood_candidates) that
-    /// [split horizon](BridgePortImage::violates_split_horizon) allows.
-    #[inline]
-    pub(crate) fn flood_targets(
-        &self,
-        class: ClassEntry,
-        list: Flood,
-    ) -> impl Iterator<Item = &BridgePortImage> {
-        flood::Targets { split_horizon: class, ..self.flood_candidates(class, list) }
-    }
-
     /// Returns the drop reason for a frame without [flood targets](Self::flood_targets).
     #[cold]
     pub(crate) fn no_flood_reason(&self, class: ClassEntry) -> DropReason {
@@ -412,17 +404,6 @@ impl Image {
             Some(_) => DropReason::SplitHorizon,
             None => DropReason::NoDestination,
         }
-    }
-
-    /// Returns the flood list of a class's domain, without the ingress bridge port and peers that are down.
-    #[inline]
-    pub(crate) fn flood_candidates(&self, class: ClassEntry, list: Flood) -> flood::Targets<'_> {
-        let fid = self.fid(class.word.fid());
-        let from = fid.bridge_ports.index(class.word.bridge_port());
-        let first = fid.flood[list as usize] as usize;
-        let list = self.floods.get(first..first + usize::from(fid.flood_count[list as usize]));
-        let split_horizon = ClassEntry { group: 0, ..class };
-        flood::Targets { image: self, list: list.unwrap_or_default().iter(), from, split_horizon }
     }
 
     /// Returns the port that a bridge port is counted for, or `None` if it is retired.

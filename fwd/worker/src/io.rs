@@ -9,7 +9,7 @@ use bridge_model::catalog::reason::DropReason;
 use bridge_model::types::InterfaceId;
 use fwd::counters::TxMeta;
 use fwd::{BURST, FrameBurst, Io, Worker};
-use rte_rs::{AcceptedOffloads, Lookahead, Mempool, Offload, TxQueue, free_bulk};
+use rte_rs::{AcceptedOffloads, Lookahead, Mbuf, Mempool, Offload, TxQueue, free_bulk};
 use wire::inner::flow_hash;
 
 /// Number of frames taken from one hand-over ring per iteration, so that a backlog does not starve RX queues.
@@ -249,9 +249,9 @@ impl Io for DpdkIo {
     }
 
     #[inline]
-    fn copy(&mut self, frame: &MbufFrame) -> Option<MbufFrame> {
-        let mut copy = self.spare()?;
-        copy.fill_from(frame).then_some(copy)
+    fn allocate(&mut self, content: &[u8]) -> Option<MbufFrame> {
+        let mut mbuf = Mbuf::from(self.spare()?);
+        mbuf.append(content).then(|| mbuf.into())
     }
 
     #[inline]

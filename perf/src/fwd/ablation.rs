@@ -78,8 +78,8 @@ impl<const AHEAD: usize> Io for Meter<AHEAD> {
         before
     }
 
-    fn copy(&mut self, frame: &PoolFrame) -> Option<PoolFrame> {
-        self.sink.copy(frame)
+    fn allocate(&mut self, content: &[u8]) -> Option<PoolFrame> {
+        self.sink.allocate(content)
     }
 
     #[inline]

@@ -144,7 +144,7 @@ impl Io for Sink {
         before
     }
 
-    fn copy(&mut self, _: &PoolFrame) -> Option<PoolFrame> {
+    fn allocate(&mut self, _: &[u8]) -> Option<PoolFrame> {
         self.copies += 1;
         None
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bridge_model::types::{InterfaceId, MacAddr};
-use fwd::frame::{BURST, Frame as _, FrameBurst, Io};
+use fwd::frame::{BURST, FrameBurst, Io};
 use fwd::mac::Isa;
 use serde::Serialize;
 use wire::ethernet;
@@ -149,9 +149,9 @@ impl Io for Devices {
     }
 
     #[inline]
-    fn copy(&mut self, frame: &PoolFrame) -> Option<PoolFrame> {
+    fn allocate(&mut self, content: &[u8]) -> Option<PoolFrame> {
         let mut copy = self.free.pop()?;
-        copy.fill(frame.bytes());
+        copy.fill(content);
         self.copies += 1;
         Some(copy)
     }

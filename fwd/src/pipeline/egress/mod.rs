@@ -3,6 +3,7 @@
 mod bulk;
 mod capture;
 mod deadline;
+mod flood;
 mod lag;
 mod redirect;
 mod tx;
@@ -17,8 +18,7 @@ use super::capture::Taps;
 use super::control::{ProtocolSender, TokenBucket};
 use super::decap::Reassembly;
 use super::encap::{Flow, PACKETS_PER_SECOND};
-use super::lookup::pending_target;
-use super::parse::{Parsed, RxMeta};
+use super::parse::RxMeta;
 use super::pseudowire::Pseudowires;
 use super::rewrite::{fits, rewrite};
 use crate::counters::{CounterWriter, PortSlot, TxMeta, WITHOUT_LEASE};
@@ -26,10 +26,10 @@ use crate::events::DropSample;
 use crate::frame::{BURST, Frame, FrameBurst, Io};
 use crate::image::{BridgePortImage, ClassEntry, Image, InterfaceImage};
 use crate::mac::Isa;
-use crate::storm::{StormBuckets, StormDirection};
 
 pub(super) use bulk::retag_burst;
 pub(super) use deadline::ForwardingDeadline;
+pub(super) use flood::Flooding;
 pub(crate) use redirect::{redirect_target, siblings};
 
 /// Frames queued for one device, with their metadata at the same index.
@@ -108,12 +108,6 @@ pub(super) struct Outgoing<'i> {
     pub(super) delivery: Delivery,
 }
 
-/// What flooding needs of the installed image: its flood lists, and this worker's buckets for its storm limits.
-pub(super) struct Flooding<'i> {
-    pub(super) image: &'i Image,
-    pub(super) storm: &'i mut StormBuckets,
-}
-
 /// The reason why a frame is sent to its egress port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Delivery {
@@ -156,6 +150,9 @@ pub(super) struct Egress<F> {
     /// The interfaces with a non-empty TX buffer, each listed once.
     pending: Vec<InterfaceId>,
     discard: FrameBurst<F>,
+    /// The place among its peers where a flood ends, as a fraction of 2^16. A full TX ring refuses the last copies, so
+    /// it moves this place, and all peers lose alike.
+    rotation: u16,
 }
 
 impl<F: Frame> Egress<F> {
@@ -184,6 +181,7 @@ impl<F: Frame> Egress<F> {
             tx_buffers: (0..interfaces).map(tx_buffer).collect(),
             pending: Vec::with_capacity(interfaces),
             discard: ArrayVec::new(),
+            rotation: 0,
         }
     }
 
@@ -346,120 +344,6 @@ impl<F: Frame> Egress<F> {
         }
         if let Some(tx_buffer) = self.tx_buffers.get_mut(interface.index()) {
             Self::put(&mut tx_buffer.priority, frame, tx_meta);
-        }
-    }
-
-    /// Sends a copy to each bridge port of the flood list that split horizon, egress storm control and rate limits
-    /// allow. The last port gets the original.
-    #[inline]
-    pub(super) fn flood<I: Io<Frame = F>>(
-        &mut self,
-        io: &mut I,
-        flooding: Flooding<'_>,
-        frame: F,
-        parsed: &Parsed,
-        ingress: &Ingress,
-    ) {
-        if flooding.image.has_flood_extras {
-            self.flood_to_list::<I, true>(io, flooding, frame, parsed, ingress);
-        } else {
-            self.flood_to_list::<I, false>(io, flooding, frame, parsed, ingress);
-        }
-    }
-
-    /// Compiled twice, so that a site without [extras](Image::has_flood_extras) tests for none of them per copy.
-    #[inline(never)]
-    fn flood_to_list<I: Io<Frame = F>, const EXTRAS: bool>(
-        &mut self,
-        io: &mut I,
-        Flooding { image, storm }: Flooding<'_>,
-        frame: F,
-        parsed: &Parsed,
-        ingress: &Ingress,
-    ) {
-        let rx_meta = parsed.rx_meta;
-        let kind = parsed.storm_kind();
-        let len = frame.pkt_len().saturating_sub(rx_meta.pop());
-        let mut refusal = |counters: &mut CounterWriter, to: &BridgePortImage| {
-            let (limits, vid) = (image.storm_out(to), to.vid());
-            if limits != 0
-                && !storm.admit(&image.storms, limits, StormDirection::Out, kind, vid, ingress.now)
-            {
-                counters.count_storm_drops(StormDirection::Out, to.vid_counter(), 1);
-                return Some(DropReason::StormEgress);
-            }
-            (EXTRAS && !image.admits_egress(to, len, ingress.now))
-                .then_some(DropReason::RateLimitEgress)
-        };
-        if EXTRAS {
-            self.flood_extras(io, image, ingress, &frame, parsed);
-        }
-        if let Some(period) = image.live.takeover_monitor.period() {
-            super::failover::record_flood(
-                &image.live.takeover_monitor,
-                frame.bytes(),
-                parsed,
-                ingress.now,
-                period,
-            );
-        }
-        let class = &parsed.class;
-        let to = &BridgePortImage::UNUSED;
-        let mut out = Outgoing {
-            image,
-            rx_meta,
-            class,
-            to,
-            ingress,
-            flow: None,
-            payload_sum: None,
-            delivery: Delivery::Flood,
-        };
-        let mut pending = if EXTRAS { pending_target(image, parsed, ingress) } else { None };
-        for bridge_port in image.flood_targets(*class, parsed.flood_list()) {
-            let Some(to) = pending.replace(bridge_port) else { continue };
-            if let Some(reason) = refusal(&mut self.counters, to) {
-                self.counters.count_copies(1);
-                self.count_drop(&frame, reason, ingress.origin(rx_meta).for_egress(to));
-            } else {
-                out.to = to;
-                self.forward_copy(io, &frame, &mut out);
-            }
-        }
-        let Some(to) = pending else {
-            return self.drop(io, frame, image.no_flood_reason(*class), ingress.origin(rx_meta));
-        };
-        if let Some(reason) = refusal(&mut self.counters, to) {
-            return self.drop(io, frame, reason, ingress.origin(rx_meta).for_egress(to));
-        }
-        out.to = to;
-        self.forward_slow(io, frame, &out);
-    }
-
-    #[inline(always)]
-    #[expect(clippy::inline_always, reason = "the body of the loop over a flood list")]
-    pub(super) fn forward_copy<I: Io<Frame = F>>(
-        &mut self,
-        io: &mut I,
-        frame: &F,
-        out: &mut Outgoing<'_>,
-    ) {
-        let Outgoing { image, rx_meta, to, ingress, .. } = *out;
-        if let Some(lag) = image.lag(to) {
-            return self.forward_copy_to_lag(io, frame, lag, out);
-        }
-        if !to.is_local() {
-            return self.forward_copy_to_tunnel(io, frame, out);
-        }
-        self.counters.count_copies(1);
-        if !fits(frame, rx_meta.pop(), to) {
-            self.report_too_big(frame, to.layer3_mtu(), out);
-            let origin = ingress.origin(rx_meta).for_egress(to);
-            return self.count_drop(frame, DropReason::MtuExceeded, origin);
-        }
-        match io.copy_within_share(frame).or_else(|| self.flush_and_copy(io, frame, ingress.now)) {
-            Some(copy) => self.forward(io, copy, rx_meta, to, ingress),
-            None => self.count_drop(frame, DropReason::NoBuffer, ingress.origin(rx_meta)),
         }
     }
 

@@ -14,6 +14,8 @@ use crate::image::Image;
 
 /// Maximum TX retries after a device accepts only part of a burst.
 const RETRIES: usize = 3;
+/// The golden ratio of 2^16, whose multiples spread evenly.
+const ROTATION_STEP: u16 = 0x9e37;
 
 impl<F: Frame> Egress<F> {
     /// Counts a drop, samples the frame if requested, and queues its buffer for bulk free.
@@ -173,6 +175,7 @@ impl<F: Frame> Egress<F> {
         let (sent, left) = tx_metas.split_at(tx_metas.len().saturating_sub(unsent));
         count_sent(&mut self.counters, sent);
         if unsent > 0 {
+            self.rotation = self.rotation.wrapping_add(ROTATION_STEP);
             let up = io.link_up(interface);
             let reason = if up { DropReason::TxFull } else { DropReason::TxLinkDown };
             for (frame, tx_meta) in queue.frames.iter().zip(left) {

@@ -1,6 +1,7 @@
 //! Stage 5 towards a tunnel: per-frame encapsulation, and the handling of frames that exceed the MTU.
 
 mod bulk;
+mod flood;
 mod flow;
 mod fragment;
 mod headers;
@@ -15,7 +16,7 @@ use super::egress::{Delivery, Egress, Origin, Outgoing};
 use crate::checksum::sum;
 use crate::counters::PortSlot;
 use crate::frame::{Frame, Io, TaggedBytes};
-use crate::image::{BridgePortImage, Image};
+use crate::image::{BridgePortImage, Format, Image};
 use crate::mac::{Burst, Kernel};
 
 pub(super) use bulk::encap_burst;
@@ -192,18 +193,38 @@ impl<F: Frame> Egress<F> {
         let (vni, mark) = (to.as_tunnel().1, out.mark());
         let clamp = clamp_mtu(image, class.word.fid(), to);
         let put_checksum = |frame: &mut F, format| {
-            if self.offloads(io, to.port(), route.interface) {
-                return udp_checksum::offload(frame, format);
-            }
-            udp_checksum::compute_copy(frame, format, |inner| {
-                *out.payload_sum.get_or_insert_with(|| self.isa.run(SumJob(inner)))
-            });
+            self.put_checksum(
+                io,
+                frame,
+                format,
+                (to.port(), route.interface),
+                &mut out.payload_sum,
+            );
         };
         if route.encapsulate(&mut frame, rx_meta.pop(), vni, mark, clamp, put_checksum) {
             self.queue_for(io, frame, to, route.interface, ingress.now);
         } else {
             self.drop(io, frame, DropReason::NoBuffer, ingress.origin(rx_meta));
         }
+    }
+
+    /// Computes or offloads the UDP checksum of one packet. `payload_sum` keeps the inner frame's sum for its next copy.
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "runs for every flooded copy")]
+    fn put_checksum(
+        &self,
+        io: &impl Io,
+        packet: &mut F,
+        format: Format,
+        (port, interface): (PortSlot, InterfaceId),
+        payload_sum: &mut Option<u64>,
+    ) {
+        if self.offloads(io, port, interface) {
+            return udp_checksum::offload(packet, format);
+        }
+        udp_checksum::compute_copy(packet, format, |inner| {
+            *payload_sum.get_or_insert_with(|| self.isa.run(SumJob(inner)))
+        });
     }
 
     /// Returns the origin to count the drop against when a frame cannot be encapsulated. If the frame exceeds the MTU,
