@@ -12,6 +12,9 @@ use crate::counters::TxMeta;
 /// Maximum number of frames received, processed and sent at a time.
 pub const BURST: usize = 64;
 
+/// Minimum burst size that indicates a backlog in the RX queue. Some drivers return at most this many frames per call.
+pub(crate) const LONG_BURST: usize = BURST / 2;
+
 /// Up to [`BURST`] frames.
 pub type FrameBurst<F> = ArrayVec<F, BURST>;
 

@@ -4,7 +4,7 @@
 //! misses. A busy worker therefore polls such a port less often, and the excess stays with the sender or its device. An
 //! otherwise idle worker polls again after a few empty iterations.
 
-use crate::frame::BURST;
+use crate::frame::LONG_BURST;
 use crate::image::{InterfaceImage, NO_TPID};
 
 /// The number of iterations for which an RX queue is not polled.
@@ -15,9 +15,6 @@ impl Pause {
     /// Poll the queue in the next iteration.
     pub const NONE: Self = Self(0);
     const STORM: Self = Self(3);
-    /// Minimum burst size that indicates a backlog in the RX queue. Some drivers return at most this many frames per
-    /// call.
-    const LONG_BURST: usize = BURST / 2;
 
     /// Returns the pause after storm control or rate limits dropped a whole burst of `frames`. Trunks and underlay
     /// links never pause: their queues also hold other senders' frames, LACP and BFD.
@@ -25,7 +22,7 @@ impl Pause {
     pub(crate) const fn after_excess(interface: &InterfaceImage, frames: usize) -> Self {
         let is_shared =
             interface.tpid != NO_TPID || interface.has_underlay || interface.lag_member != 0;
-        if is_shared || frames < Self::LONG_BURST { Self::NONE } else { Self::STORM }
+        if is_shared || frames < LONG_BURST { Self::NONE } else { Self::STORM }
     }
 
     /// Counts down one iteration. Returns true if the queue is skipped in it.

@@ -141,14 +141,16 @@ impl ImageReceiver {
         !self.incoming.is_empty()
     }
 
-    /// Takes the newest image that has arrived. True if there was one. No allocation, no freeing.
-    pub(crate) fn install(&mut self) -> bool {
+    /// Takes the newest image that has arrived. True if there was one. No allocation, no freeing. `on_change` gets
+    /// each replaced image and its successor.
+    pub(crate) fn install(&mut self, mut on_change: impl FnMut(&Image, &Image)) -> bool {
         let mut changed = false;
         // Only take an image when there is room to return the current one.
         while !self.returning.is_full() {
             let Ok(next) = self.incoming.pop() else { break };
             let mut old = std::mem::replace(&mut self.current, next);
             self.current.storm.adopt(&mut old.storm);
+            on_change(&old.image, &self.current.image);
             changed = true;
             if let Err(rtrb::PushError::Full(old)) = self.returning.push(old) {
                 // Unreachable: this end is the only producer, and it saw room above.

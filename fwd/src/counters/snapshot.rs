@@ -125,10 +125,10 @@ pub struct Snapshot {
     pub originated: u64,
     /// Extra copies needed for flooding and relaying.
     pub copied: u64,
-    /// Frames handed to another worker, which counts them as sent or dropped.
+    /// Frames handed to another worker, which counts them as sent or dropped, or to this worker's flood backlog.
     pub handed_over: u64,
-    /// Frames from other workers that were counted as sent or dropped here. Summed over all workers, it trails
-    /// `handed_over` by the frames in the handover rings.
+    /// Handed-over frames that were counted as sent or dropped here. Summed over all workers, it trails
+    /// `handed_over` by the frames in the handover rings and flood backlogs.
     pub taken_over: u64,
     /// Messages that did not reach the control plane.
     pub lost: Lost,

@@ -91,6 +91,24 @@ impl Image {
         self.targets_among(class, ports).chain(self.targets_among(class, peers))
     }
 
+    /// Whether a learning domain has the same bridge ports and flood lists in `other`, wherever they are stored.
+    pub(crate) fn floods_like(&self, other: &Self, fid: Fid) -> bool {
+        let [ports, other_ports] = [self, other].map(|image| {
+            let range = image.fid(fid).bridge_ports;
+            range.numbers().map(move |id| image.bridge_port(range, id).map(|to| to.wide().0))
+        });
+        let has_same = |list| {
+            let [ours, theirs] = [self, other].map(|image| {
+                let indices = image.whole_flood_list(fid, list).iter();
+                indices.map(|at| image.bridge_ports.get(*at as usize).map(|to| to.wide().0))
+            });
+            ours.eq(theirs)
+        };
+        self.fid(fid).in_switchover == other.fid(fid).in_switchover
+            && ports.eq(other_ports)
+            && [Flood::Group, Flood::UnknownUnicast].into_iter().all(has_same)
+    }
+
     /// Returns the [flood targets](Self::flood_targets) that there would be without split horizon.
     #[inline]
     pub(crate) fn flood_candidates(&self, class: ClassEntry, list: Flood) -> Targets<'_> {

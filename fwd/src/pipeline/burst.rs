@@ -86,6 +86,9 @@ impl<I: Io> Burst for BurstJob<'_, I> {
         let single = lookup::lookup_burst(kernel, io, image, interface, scratch, class, count);
         let waiting = if let Some((bridge_port, to)) = single {
             io.stage_done(Stage::Lookup);
+            if egress.backlog.has_unicast() {
+                egress.release_ahead_of(io, image, scratch, count, now);
+            }
             let longest = if to.is_local() { scratch.longest(count) } else { None };
             if longest.is_some_and(|longest| to.fits(longest)) {
                 egress.forward_burst(io, frames, &scratch.rx_metas, *to, &ingress);
@@ -98,8 +101,11 @@ impl<I: Io> Burst for BurstJob<'_, I> {
             let undecided = Lanes::select(count, |index| scratch.actions[index] == Action::FLOOD);
             let known = lookup::resolve_known(image, scratch, count, undecided - requests);
             let mut known = stage.run(kernel, frames, scratch, undecided, known, requests);
-            io.stage_done(Stage::Lookup);
             let refused = stage.storm_dropped;
+            io.stage_done(Stage::Lookup);
+            if egress.backlog.has_unicast() {
+                egress.release_ahead_of(io, image, scratch, count, now);
+            }
             if refused | policed.limited != Lanes::NONE {
                 counted = egress.count_storm_drops(frames, scratch, refused, &ingress);
                 if policed.limited != Lanes::NONE {
@@ -236,7 +242,13 @@ fn send_each<I: Io>(
         } else if let Some(reason) = action.reason() {
             egress.redirect_or_drop(io, image, ingress, frame, reason, &scratch.get(index));
         } else {
-            egress.flood(io, Flooding { image, storm }, frame, &scratch.get(index), ingress);
+            egress.flood_in_turn(
+                io,
+                Flooding { image, storm },
+                frame,
+                &scratch.get(index),
+                ingress,
+            );
         }
     }
 }

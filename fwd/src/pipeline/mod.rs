@@ -23,6 +23,7 @@
 //! * [`port_security`]: source guards, before the rate limits;
 //! * [`police`]: rate limits, before stage 3 and after stage 4;
 //! * [`mlag`]: unicast from external VTEPs into an MLAG, after stage 4;
+//! * [`backlog`]: floods that wait for spare time, before stage 5;
 //! * [`failover`]: copies and samples of frames during a switchover or after a takeover;
 //! * [`pseudowire`]: the virtual interface of another host's trunk, before stage 1 and after stage 5;
 //! * [`tso`]: a separate entry point for frames with a pending offload;
@@ -31,6 +32,7 @@
 //! **Architecture invariant:** nothing here allocates, locks, makes a system call, logs, panics or
 //! calls through `dyn`, and time is an argument.
 
+mod backlog;
 mod burst;
 mod capture;
 mod control;
@@ -113,7 +115,7 @@ pub struct WorkerParts {
 /// The forwarder of one thread.
 ///
 /// One iteration is [`poll_image`](Self::poll_image), a [`burst`](Self::burst) for every interface that has frames,
-/// then [`flush`](Self::flush). Counters become visible at the end of the iteration.
+/// then [`flush`](Self::flush) and [`serve_backlog`](Self::serve_backlog). Counters become visible at its end.
 #[derive(Debug)]
 pub struct Worker<F: Frame> {
     receiver: ImageReceiver,
@@ -161,7 +163,8 @@ impl<F: Frame> Worker<F> {
     fn install_image(&mut self) -> bool {
         self.egress.taps.release_image();
         self.egress.pseudowires.image = None;
-        let has_changed = self.receiver.install();
+        let has_changed =
+            self.receiver.install(|old, new| self.egress.backlog.change_image(old, new));
         self.share_image();
         has_changed
     }
@@ -185,7 +188,8 @@ impl<F: Frame> Worker<F> {
     }
 
     /// Forwards the frames that `interface` received, in order. `frames` is empty afterwards: every frame is in a TX
-    /// buffer, punted or dropped. `now` must never decrease. Returns how long to pause the RX queue.
+    /// buffer or the flood backlog, punted or dropped. `now` must never decrease. Returns how long to pause the RX
+    /// queue.
     #[inline]
     pub fn burst<I: Io<Frame = F>>(
         &mut self,
@@ -202,6 +206,7 @@ impl<F: Frame> Worker<F> {
             std::hint::cold_path();
             self.egress.tap_received(io, interface, frames, now);
         }
+        let count = frames.len();
         let job = BurstJob {
             installed: &mut self.receiver.current,
             learn: &mut self.learn,
@@ -214,6 +219,7 @@ impl<F: Frame> Worker<F> {
             now,
         };
         let pause = self.isa.run(job);
+        self.egress.budget.record_burst(count, now);
         io.stage_done(Stage::Rewrite);
         if !self.egress.pseudowires.received.is_empty() {
             self.receive_carried(io, now);

@@ -71,6 +71,10 @@ impl<F: Frame> Worker<F> {
             egress.drop(io, frame, reason, origin);
             return Ok(());
         }
+        egress.budget.record_burst(1, now);
+        if egress.backlog.has_unicast() {
+            egress.release_to(io, image, class.word.fid(), dst, now);
+        }
         egress.forward(io, frame, rx_meta, to, &ingress);
         Ok(())
     }

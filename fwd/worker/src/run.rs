@@ -148,8 +148,8 @@ impl Loop {
         true
     }
 
-    /// Runs one iteration: receives and forwards a burst from each due queue, flushes, and publishes counters. Returns
-    /// true if there was any work.
+    /// Runs one iteration: receives and forwards a burst from each due queue, flushes, floods in the time that is
+    /// left, and publishes counters. Returns true if there was any work.
     #[inline]
     fn run_once(&mut self, now: u64, sweep: Sweep) -> bool {
         self.has_changed = self.worker.poll_image();
@@ -178,6 +178,7 @@ impl Loop {
         busy |= self.originate();
         self.worker.expire_fragments(now);
         self.worker.flush(&mut self.io, now);
+        busy |= self.worker.serve_backlog(&mut self.io, now);
         if self.io.send_handed_over(&mut self.worker) {
             busy = true;
             self.worker.publish();
@@ -255,6 +256,7 @@ impl Loop {
 
     /// Sends the remaining frames of the control plane and of other workers, and frees every mbuf.
     fn finish(&mut self, shared: &Shared) {
+        self.worker.clear_backlog();
         while self.originate() {
             self.worker.flush(&mut self.io, rte_rs::ticks());
         }

@@ -219,6 +219,7 @@ impl Scene {
         self.rig.forwarder.worker.poll_image();
         self.rig.forwarder.worker.burst(&mut self.devices, INGRESS, &mut self.burst, self.ticks);
         self.rig.forwarder.worker.flush(&mut self.devices, self.ticks);
+        while self.rig.forwarder.worker.serve_backlog(&mut self.devices, self.ticks) {}
     }
 
     /// Runs only the forwarder. Callgrind counts the instructions inside functions of this name.
@@ -243,16 +244,22 @@ impl Scene {
 
     fn run_by(&mut self, bursts: usize, forward: impl Fn(&mut Self)) -> Result<f64, SceneError> {
         (self.devices.sent, self.devices.copies, self.devices.reflected) = (0, 0, 0);
+        let waited = self.waited();
         let cycles = (0..bursts).map(|_| self.run_burst(&forward)).collect();
         let (sent, copies) = (self.devices.sent - self.devices.reflected, self.devices.copies);
         let offered = (bursts * BURST) as u64;
         let expected = offered * u64::from(self.copies);
-        // The last destination takes the original buffer, so it needs no copy.
-        let expected_copies = expected - offered;
+        // The last destination takes the original buffer, unless the frame has waited in the backlog.
+        let expected_copies = expected - offered + self.waited() - waited;
         if sent != expected || copies != expected_copies || !self.rig.forwarder.is_balanced() {
             return Err(SceneError::Lost { offered, sent, expected, copies, expected_copies });
         }
         Ok(self.per_copy(cycles))
+    }
+
+    /// Returns the number of frames that have entered the flood backlog.
+    fn waited(&self) -> u64 {
+        self.rig.forwarder.counters.snapshot().handed_over
     }
 
     /// Measures the baseline: makes and returns the same number of copies without the forwarder.

@@ -152,6 +152,7 @@ impl Forwarder {
             self.worker.poll_image();
             self.worker.burst(io, ingress, burst, self.ticks);
             self.worker.flush(io, self.ticks);
+            self.worker.serve_backlog(io, self.ticks);
         }
     }
 

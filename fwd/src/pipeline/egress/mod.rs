@@ -14,11 +14,13 @@ use bridge_model::types::InterfaceId;
 use rtrb::Producer;
 use wire::tunnel::Mark;
 
+use super::backlog::{Backlog, Budget};
 use super::capture::Taps;
 use super::control::{ProtocolSender, TokenBucket};
 use super::decap::Reassembly;
 use super::encap::{Flow, PACKETS_PER_SECOND};
-use super::parse::RxMeta;
+use super::lookup::Destination;
+use super::parse::{Parsed, RxMeta};
 use super::pseudowire::Pseudowires;
 use super::rewrite::{fits, rewrite};
 use crate::counters::{CounterWriter, PortSlot, TxMeta, WITHOUT_LEASE};
@@ -143,6 +145,8 @@ pub(super) struct Egress<F> {
     pub(super) reassembly: Box<Reassembly>,
     pub(super) taps: Taps,
     pub(super) pseudowires: Pseudowires<F>,
+    pub(super) budget: Budget,
+    pub(super) backlog: Backlog,
     /// The instruction set for checksums of single frames.
     pub(super) isa: Isa,
     samples: Producer<DropSample>,
@@ -176,6 +180,8 @@ impl<F: Frame> Egress<F> {
             reassembly: Box::new(Reassembly::new(ticks_per_second)),
             taps: Taps::default(),
             pseudowires: Pseudowires::new(),
+            budget: Budget::new(ticks_per_second),
+            backlog: Backlog::new(),
             isa,
             samples,
             tx_buffers: (0..interfaces).map(tx_buffer).collect(),
@@ -201,6 +207,34 @@ impl<F: Frame> Egress<F> {
             return self.drop(io, frame, DropReason::NoBuffer, ingress.origin(rx_meta));
         }
         self.queue_for(io, frame, to, to.interface(), ingress.now);
+    }
+
+    /// Sends or drops a single unicast frame that was looked up outside a burst.
+    pub(super) fn forward_found<I: Io<Frame = F>>(
+        &mut self,
+        io: &mut I,
+        image: &Image,
+        frame: F,
+        parsed: &Parsed,
+        (to, delivery): (Destination, Delivery),
+        ingress: &Ingress,
+    ) {
+        let (rx_meta, class, origin) =
+            (parsed.rx_meta, &parsed.class, ingress.origin(parsed.rx_meta));
+        let to = match to {
+            Destination::BridgePort(index) => {
+                image.bridge_ports.get(index).unwrap_or(&BridgePortImage::UNUSED)
+            }
+            Destination::Drop(reason) => return self.drop(io, frame, reason, origin),
+            Destination::Unknown => return self.drop(io, frame, DropReason::NoDestination, origin),
+        };
+        let len = frame.pkt_len().saturating_sub(rx_meta.pop());
+        if !image.admits_egress(to, len, ingress.now) {
+            return self.drop(io, frame, DropReason::RateLimitEgress, origin.for_egress(to));
+        }
+        let (flow, payload_sum) = (None, None);
+        let out = Outgoing { image, rx_meta, class, to, ingress, flow, payload_sum, delivery };
+        self.forward_slow(io, frame, &out);
     }
 
     /// Sends a frame to any bridge port: encapsulates it, or checks its length exactly.

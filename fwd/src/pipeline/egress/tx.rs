@@ -58,6 +58,11 @@ impl<F: Frame> Egress<F> {
     /// dropped copy.
     pub(in crate::pipeline) fn count_reassembly_failure(&mut self, sample: DropSample) {
         self.counters.count_copies(1);
+        self.count_sampled_drop(sample);
+    }
+
+    /// Counts the drop of a frame that has no buffer.
+    pub(in crate::pipeline) fn count_sampled_drop(&mut self, sample: DropSample) {
         let DropSample { reason, port, ticks, len, .. } = sample;
         let record = Record { event: Event::Dropped(reason), port, ticks, len };
         self.taps.offer(record, sample.interface, &sample.head);
@@ -118,7 +123,7 @@ impl<F: Frame> Egress<F> {
 
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "the end of every turn")]
-    fn send_all<I: Io<Frame = F>>(&mut self, io: &mut I, now: u64) {
+    pub(in crate::pipeline) fn send_all<I: Io<Frame = F>>(&mut self, io: &mut I, now: u64) {
         while let Some(interface) = self.pending.pop() {
             self.send(io, interface, now);
             if let Some(tx_buffer) = self.tx_buffers.get_mut(interface.index()) {
@@ -192,7 +197,7 @@ impl<F: Frame> Egress<F> {
 
     /// Whether no frame is queued for sending or freeing.
     pub(in crate::pipeline) fn is_empty(&self) -> bool {
-        self.pending.is_empty() && self.discard.is_empty()
+        self.pending.is_empty() && self.discard.is_empty() && self.backlog.is_empty()
     }
 }
 

@@ -12,8 +12,8 @@ use crate::events::{Copies, FrameOutcome};
 use crate::frame::{Frame, Io, TaggedBytes};
 use crate::image::{BridgePortImage, ClassEntry, ClassWord, Image, PeerImage};
 use crate::mac::Scalar;
-use crate::pipeline::egress::{Delivery, Egress, Flooding, Ingress, Origin, Outgoing};
-use crate::pipeline::lookup::{Destination, destination};
+use crate::pipeline::egress::{Delivery, Egress, Flooding, Ingress, Origin};
+use crate::pipeline::lookup::destination;
 use crate::pipeline::parse::{Parsed, RxMeta};
 use crate::pipeline::{NO_INTERFACE, Worker};
 use crate::publication::Installed;
@@ -130,29 +130,6 @@ impl<F: Frame> Worker<F> {
             return self.egress.flood(io, Flooding { image, storm }, frame, &parsed, &ingress);
         }
         let to = destination(Scalar, image, &class, src_key, dst_key);
-        let reason = match to {
-            Destination::BridgePort(index) => {
-                let to = image.bridge_ports.get(index).unwrap_or(&BridgePortImage::UNUSED);
-                if !image.admits_egress(to, frame.pkt_len(), self.now) {
-                    let reason = DropReason::RateLimitEgress;
-                    return self.egress.drop(io, frame, reason, origin.for_egress(to));
-                }
-                let (class, ingress) = (&class, &ingress);
-                let out = Outgoing {
-                    image,
-                    rx_meta,
-                    class,
-                    to,
-                    ingress,
-                    flow: None,
-                    payload_sum: None,
-                    delivery: Delivery::Unicast,
-                };
-                return self.egress.forward_slow(io, frame, &out);
-            }
-            Destination::Drop(reason) => reason,
-            Destination::Unknown => DropReason::NoDestination,
-        };
-        self.egress.drop(io, frame, reason, origin);
+        self.egress.forward_found(io, image, frame, &parsed, (to, Delivery::Unicast), &ingress);
     }
 }
