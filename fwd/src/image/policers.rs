@@ -25,10 +25,4 @@ impl Image {
         let policer = self.policer(offset / size_of::<BridgePortImage>())?;
         policer.egress.as_ref().filter(|_| to.is_local())
     }
-
-    /// Charges one frame of `len` bytes to the egress limit of `to`. Returns false if it exceeds the limit.
-    #[inline]
-    pub(crate) fn admits_egress(&self, to: &BridgePortImage, len: usize, now: u64) -> bool {
-        self.egress_bucket(to).is_none_or(|bucket| bucket.admit_one(now, len))
-    }
 }

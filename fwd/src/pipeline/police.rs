@@ -1,9 +1,7 @@
 //! Applies rate limits to a burst (forwarding rule 2.7): on ingress before the lookup, and to known unicast after it.
 //! Flooded copies are charged as they are made.
 //!
-//! Consecutive frames of one bucket are charged in one atomic operation. Frames that pass stay on the bulk paths.
-
-use std::ptr;
+//! Frames that pass stay on the bulk paths.
 
 use bridge_model::catalog::reason::DropReason;
 
@@ -12,7 +10,7 @@ use super::lanes::Lanes;
 use super::scratch::{Action, Scratch};
 use crate::frame::Frame;
 use crate::image::Image;
-use crate::policer::RateBucket;
+use crate::policer::{Advances, RateBucket};
 
 /// The result of ingress policing.
 #[derive(Clone, Copy, Debug)]
@@ -40,7 +38,8 @@ impl Policed {
                 && image.fid(scratch.class(index).entry().word.fid()).has_rate_limits
         });
         let bucket_of = |index| scratch.get(index).ingress_bucket(image);
-        let excess = charge(frames, &*scratch, limited, bucket_of, ingress.now);
+        let excess =
+            charge(&mut egress.advances, frames, &*scratch, limited, bucket_of, ingress.now);
         let reason = DropReason::RateLimitIngress;
         for (index, frame) in excess.indices().filter_map(|at| Some((at, frames.get(at)?))) {
             scratch.actions[index] = Action::drop(reason);
@@ -70,7 +69,8 @@ impl Policed {
             let is_for_df = class.entry().mark.is_flooded() && !to.takes_floods();
             image.egress_bucket(to).filter(|_| !is_reply && !is_for_df)
         };
-        let excess = charge(frames, scratch, self.limited, bucket_of, ingress.now);
+        let excess =
+            charge(&mut egress.advances, frames, scratch, self.limited, bucket_of, ingress.now);
         for index in excess.indices() {
             if let (Some(frame), Some(to)) = (frames.get(index), target(index)) {
                 let origin = ingress.origin(scratch.rx_metas[index]).for_egress(to);
@@ -84,6 +84,7 @@ impl Policed {
 /// Charges each frame among `lanes` to its bucket, if it has one. Returns the frames that find their bucket empty.
 #[inline]
 fn charge<'i, F: Frame>(
+    advances: &mut Advances,
     frames: &[F],
     scratch: &Scratch,
     lanes: Lanes,
@@ -93,16 +94,5 @@ fn charge<'i, F: Frame>(
     let len = |index: usize| {
         frames.get(index).map_or(0, F::pkt_len).saturating_sub(scratch.rx_metas[index].pop())
     };
-    let mut charged = lanes.indices().filter_map(|at| Some((at, bucket_of(at)?))).peekable();
-    let mut excess = Lanes::NONE;
-    while let Some((first, bucket)) = charged.next() {
-        let mut run = Lanes::NONE;
-        run.insert(first);
-        while let Some((index, _)) = charged.next_if(|(_, other)| ptr::eq(*other, bucket)) {
-            run.insert(index);
-        }
-        let admitted = bucket.admit(now, &run.indices().map(len));
-        run.indices().skip(admitted).for_each(|index| excess.insert(index));
-    }
-    excess
+    lanes - lanes.retain(|index| advances.admit(bucket_of(index), len(index), now))
 }

@@ -18,6 +18,7 @@ use crate::frame::{Frame, Io};
 use crate::image::{BridgePortImage, Image, InterfaceImage};
 use crate::live::Lease;
 use crate::mac::Scalar;
+use crate::policer::Advances;
 
 /// Maximum length of an offloaded frame: its TX metadata has 16 bits for the length.
 const LEN_MAX: usize = u16::MAX as usize - MAX_TAGS * TAG_LEN;
@@ -66,7 +67,8 @@ impl<F: Frame> Worker<F> {
             }
         }
         if image.has_rate_limits
-            && let Some((reason, origin)) = police(image, &parsed, len, to, &ingress)
+            && let Some((reason, origin)) =
+                police(&mut egress.advances, image, &parsed, len, to, &ingress)
         {
             egress.drop(io, frame, reason, origin);
             return Ok(());
@@ -98,6 +100,7 @@ impl<F: Frame> Worker<F> {
 /// Charges a frame of `len` bytes to both rate limits on its way. Returns the drop if it exceeds one.
 #[inline(never)]
 fn police(
+    advances: &mut Advances,
     image: &Image,
     parsed: &Parsed,
     len: usize,
@@ -105,10 +108,10 @@ fn police(
     ingress: &Ingress,
 ) -> Option<(DropReason, Origin)> {
     let (origin, len) = (ingress.origin(parsed.rx_meta), len.saturating_sub(parsed.rx_meta.pop()));
-    if parsed.ingress_bucket(image).is_some_and(|bucket| !bucket.admit_one(ingress.now, len)) {
+    if !advances.admit(parsed.ingress_bucket(image), len, ingress.now) {
         return Some((DropReason::RateLimitIngress, origin));
     }
-    let is_excess = !image.admits_egress(to, len, ingress.now);
+    let is_excess = !advances.admit(image.egress_bucket(to), len, ingress.now);
     is_excess.then(|| (DropReason::RateLimitEgress, origin.for_egress(to)))
 }
 

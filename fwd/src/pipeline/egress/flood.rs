@@ -3,7 +3,6 @@
 use bridge_model::catalog::reason::DropReason;
 
 use super::{Delivery, Egress, Ingress, Outgoing};
-use crate::counters::CounterWriter;
 use crate::frame::{Frame, Io};
 use crate::image::{BridgePortImage, FloodList, Image};
 use crate::pipeline::failover::record_flood;
@@ -65,15 +64,15 @@ impl<F: Frame> Egress<F> {
         let rx_meta = parsed.rx_meta;
         let kind = parsed.storm_kind();
         let len = frame.pkt_len().saturating_sub(rx_meta.pop());
-        let mut refusal = |counters: &mut CounterWriter, to: &BridgePortImage| {
+        let mut refusal = |egress: &mut Self, to: &BridgePortImage| {
             let (limits, vid) = (image.storm_out(to), to.vid());
             if limits != 0
                 && !storm.admit(&image.storms, limits, StormDirection::Out, kind, vid, ingress.now)
             {
-                counters.count_storm_drops(StormDirection::Out, to.vid_counter(), 1);
+                egress.counters.count_storm_drops(StormDirection::Out, to.vid_counter(), 1);
                 return Some(DropReason::StormEgress);
             }
-            (EXTRAS && !image.admits_egress(to, len, ingress.now))
+            (EXTRAS && !egress.advances.admit(image.egress_bucket(to), len, ingress.now))
                 .then_some(DropReason::RateLimitEgress)
         };
         if EXTRAS {
@@ -100,7 +99,7 @@ impl<F: Frame> Egress<F> {
         let mut targets = image.targets_among(*class, ports);
         while let Some(bridge_port) = targets.next().or_else(|| last_peer.take()) {
             let Some(to) = pending.replace(bridge_port) else { continue };
-            if let Some(reason) = refusal(&mut self.counters, to) {
+            if let Some(reason) = refusal(self, to) {
                 self.counters.count_copies(1);
                 self.count_drop(&frame, reason, ingress.origin(rx_meta).for_egress(to));
             } else {
@@ -114,7 +113,7 @@ impl<F: Frame> Egress<F> {
         let Some(to) = pending else {
             return self.drop(io, frame, image.no_flood_reason(*class), ingress.origin(rx_meta));
         };
-        if let Some(reason) = refusal(&mut self.counters, to) {
+        if let Some(reason) = refusal(self, to) {
             return self.drop(io, frame, reason, ingress.origin(rx_meta).for_egress(to));
         }
         out.to = to;

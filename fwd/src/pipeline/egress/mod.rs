@@ -28,6 +28,7 @@ use crate::events::DropSample;
 use crate::frame::{BURST, Frame, FrameBurst, Io};
 use crate::image::{BridgePortImage, ClassEntry, Image, InterfaceImage};
 use crate::mac::Isa;
+use crate::policer::Advances;
 
 pub(super) use bulk::retag_burst;
 pub(super) use deadline::ForwardingDeadline;
@@ -143,6 +144,7 @@ pub(super) struct Egress<F> {
     /// Rate limit for fragmented packets.
     pub(super) fragment_limit: TokenBucket,
     pub(super) reassembly: Box<Reassembly>,
+    pub(super) advances: Advances,
     pub(super) taps: Taps,
     pub(super) pseudowires: Pseudowires<F>,
     pub(super) budget: Budget,
@@ -178,6 +180,7 @@ impl<F: Frame> Egress<F> {
             deadline,
             fragment_limit: TokenBucket::new(PACKETS_PER_SECOND, ticks_per_second),
             reassembly: Box::new(Reassembly::new(ticks_per_second)),
+            advances: Advances::new(ticks_per_second),
             taps: Taps::default(),
             pseudowires: Pseudowires::new(),
             budget: Budget::new(ticks_per_second),
@@ -229,7 +232,7 @@ impl<F: Frame> Egress<F> {
             Destination::Unknown => return self.drop(io, frame, DropReason::NoDestination, origin),
         };
         let len = frame.pkt_len().saturating_sub(rx_meta.pop());
-        if !image.admits_egress(to, len, ingress.now) {
+        if !self.advances.admit(image.egress_bucket(to), len, ingress.now) {
             return self.drop(io, frame, DropReason::RateLimitEgress, origin.for_egress(to));
         }
         let (flow, payload_sum) = (None, None);
