@@ -16,6 +16,7 @@ mod differential;
 mod edge_cases;
 mod external_vteps;
 mod flapping;
+mod flood_backlog;
 mod flood_groups;
 mod history;
 mod invariants;

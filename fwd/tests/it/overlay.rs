@@ -156,7 +156,7 @@ impl Pair {
 
 /// Drop reasons with tests of their own. The oracle has no queues, buffers, LACP or blocked ports, and random frames rarely
 /// meet congestion, DHCP, a stale announcement, a second copy or the fragment rate limit.
-const NOT_GENERATED: [DropReason; 17] = [
+const NOT_GENERATED: [DropReason; 18] = [
     DropReason::AnnouncementStale,
     DropReason::MlagCopy,
     DropReason::BpduRateLimit,
@@ -166,6 +166,7 @@ const NOT_GENERATED: [DropReason; 17] = [
     DropReason::LagInactive,
     DropReason::LoopCut,
     DropReason::NoBuffer,
+    DropReason::FloodShed,
     DropReason::PuntFull,
     DropReason::RxTooLong,
     DropReason::Shutdown,

@@ -15,6 +15,7 @@ pub mod learning;
 mod rig;
 pub mod scaling;
 mod scene;
+pub mod stream;
 mod traffic;
 pub mod tunnel;
 

@@ -73,6 +73,8 @@ pub enum Scene {
     FloodTunnels,
     /// A broadcast to 50 tunnels.
     FloodPeers,
+    /// Unicast into 200 tunnels on a saturated worker, with its share of a multicast stream to all of them.
+    FloodStream,
     /// A frame between known stations, and a broadcast that storm control refuses.
     StormBroadcasts,
     /// A frame between known stations, and one between unknown ones that storm control refuses.
@@ -123,6 +125,7 @@ impl Scene {
             Self::FloodPorts => flood(Target::Ports),
             Self::FloodTunnels => flood(Target::Tunnels),
             Self::FloodPeers => flood::count(Target::Tunnels, Setup::PEERS.peers, isa, 1),
+            Self::FloodStream => fwd::stream::count(200, isa, 100),
             Self::StormBroadcasts => hostile::count(Neighbor::LimitedBroadcasts, isa, BURSTS),
             Self::StormSources => hostile::count(Neighbor::LimitedRandomSources, isa, BURSTS),
         }

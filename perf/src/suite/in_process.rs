@@ -10,6 +10,7 @@ use crate::fwd::flood::{self, Target};
 use crate::fwd::hostile;
 use crate::fwd::learning;
 use crate::fwd::scaling;
+use crate::fwd::stream;
 use crate::fwd::tunnel::{self, Encap};
 use crate::fwd::{self, Direction, Order};
 use crate::report::{grouped, macs_label};
@@ -199,7 +200,17 @@ pub(super) fn attacks(context: &Context<'_>) -> Figures {
     let figure = |point: hostile::HostilePoint| {
         Figure::new("rate kept by good traffic", point.neighbor.name(), Unit::Times, point.kept)
     };
-    Ok(points.into_iter().map(figure).collect())
+    let mut figures: Vec<_> = points.into_iter().map(figure).collect();
+    for peers in context.subset(&[200, 1000], 2) {
+        let point = stream::measure(*peers, context.isa, context.size(1, 7, 21))?;
+        let at = format!("multicast to {peers} peers");
+        figures.extend([
+            Figure::new("unicast kept", &at, Unit::Times, point.kept).with_target(0.95),
+            Figure::new("flooded copies", &at, Unit::MillionFramesPerSecond, point.copies),
+            Figure::new("longest time between polls", &at, Unit::Microseconds, point.longest_us),
+        ]);
+    }
+    Ok(figures)
 }
 
 /// Multiplies all samples by `factor`, to change their unit.

@@ -213,7 +213,8 @@ const SPECS: [Spec; 20] = [
         id: "P11",
         question: "What does good traffic keep beside an attacker who never pauses?",
         method: "In process: two ports are polled in turn, and one of them is the attacker's. The rate of the good port, \
-                 compared with a neighbour who sends as many ordinary frames.",
+                 compared with a neighbour who sends as many ordinary frames. Beside multicast, 4 million unicast and \
+                 89,000 multicast frames a second share a simulated receive ring of 1024.",
         run: in_process::attacks,
     },
     Spec {
