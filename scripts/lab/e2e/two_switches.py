@@ -134,6 +134,14 @@ class RingRack(Rack):
     def lose_outbound(self, switch: str, port: str) -> Repair:
         return deafen(*self.ends(switch, port)[1])
 
+    def separate(self) -> Repair:
+        """The gateways lose each other on the underlay, and still reach the compute host."""
+        def isolate(state: str) -> None:
+            for name in GATEWAYS:
+                run("bridge", "-n", self.fabric.space, "link", "set", "dev", name, "isolated", state)
+        isolate("on")
+        return lambda: isolate("off")
+
     def unplug(self, name: str) -> Repair:
         return self.pull(*((switch, name) for switch in self.trunks(name)))
 
@@ -178,4 +186,8 @@ class SpanRack(RingRack):
         return {switch: self.spaces[switch]}
 
     def gateway_bridge(self) -> dict[str, object]:
-        return super().gateway_bridge() | {"acrossHosts": True}
+        return super().gateway_bridge() | {"pseudowire": True}
+
+    def obstacle(self) -> str | None:
+        apart = (f"{name}: {message}" for name in GATEWAYS for message in self.messages(name, "PSEUDOWIRE_DOWN"))
+        return super().obstacle() or next(apart, None)

@@ -1,0 +1,24 @@
+"""Overlay traffic follows the spanning tree of Open vSwitch. `two_switches_faults` has the whole list of faults."""
+
+from operator import methodcaller
+
+from ..parts import Part, Tier, Weight
+from ..report import Report
+from .rack import sibling
+from .two_switches import WEST, RingRack, Rstp, SpanRack
+from .two_switches_faults import DIRECT_CUT, Fault, inject
+
+PART = Part(weight=Weight.HEAVY, tier=Tier.CI)
+
+
+def run(report: Report) -> None:
+    report.title("VLANs leave a gateway whose only trunk is blocked")
+    with RingRack(report, Rstp) as rack:
+        rack.form()
+        name = rack.forwarders()["red"]
+        inject(rack, Fault(f"the open trunk of {name} is pulled", methodcaller("pull", (WEST, name))))
+        rack.check("the other gateway forwards all VLANs", rack.forwards_all(sibling(name)))
+    report.title("A pseudowire joins two switches that have lost their cable")
+    with SpanRack(report, Rstp) as rack:
+        rack.form()
+        inject(rack, DIRECT_CUT)

@@ -1,0 +1,112 @@
+"""Every single failure around a pseudowire, and its repair: `./scripts/soak switches`.
+
+Each gap is printed beside the tree's own time plus 2 s. SLUICE_LAB_ONLY selects faults by a regular expression.
+"""
+
+import collections
+import dataclasses
+import os
+import re
+import time
+from collections.abc import Callable, Iterator
+from operator import methodcaller
+
+from ..netns import wait_until
+from ..parts import Part, Tier, Weight
+from ..report import Report
+from .pair import GATEWAYS
+from .rack import PATIENCE
+from .two_switches import DIRECT, EAST, SWITCHES, WEST, Repair, RingRack, Rstp, SpanRack, Stp
+
+PART = Part(weight=Weight.LONGEST, command="soak switches", tier=Tier.LONG)
+_MARGIN_SECONDS = 2
+_STEADY_SECONDS = 1
+_STATUS_SECONDS = 10  # for which status may lag behind the frames
+
+
+@dataclasses.dataclass(frozen=True)
+class Fault:
+    title: str
+    cause: Callable[[RingRack], Repair]
+    # The port that has to open sees no loss of carrier, so the tree first waits for a BPDU to age out.
+    is_indirect: bool = True
+    # The switch whose servers have no path left.
+    cut_off: str | None = None
+
+
+DIRECT_CUT = Fault("the direct cable is pulled", methodcaller("pull", (WEST, DIRECT)), is_indirect=False)
+
+
+def _faults() -> Iterator[Fault]:
+    yield DIRECT_CUT
+    for switch, name in zip(SWITCHES, GATEWAYS, strict=True):
+        yield Fault(f"the {switch} switch is off", methodcaller("switch_off", switch), cut_off=switch)
+        yield Fault(f"the trunk of {name} is pulled", methodcaller("unplug", name))
+        yield Fault(f"{name} is killed", methodcaller("kill", name))
+        yield Fault(f"{name} is frozen", methodcaller("freeze", name))
+        yield Fault(f"the underlay of {name} is pulled", methodcaller("isolate", name))
+        yield Fault(f"frames from {switch} to {name} are lost", methodcaller("lose_outbound", switch, name))
+        yield Fault(f"frames from {name} to {switch} are lost", methodcaller("lose_inbound", switch, name))
+    yield Fault("the gateways lose each other", methodcaller("separate"))
+    yield Fault("frames from east to west are lost", methodcaller("lose_outbound", EAST, DIRECT), cut_off=EAST)
+    yield Fault("frames from west to east are lost", methodcaller("lose_outbound", WEST, DIRECT))
+
+
+class Watch:
+    """The streams that have a path, and status, from now on."""
+
+    def __init__(self, rack: RingRack, cut_off: str | None = None) -> None:
+        self._rack, self._first = rack, rack.streams.mark()
+        self._ways = {way for way in rack.streams.ways if cut_off not in way.split()}
+        self._began = self._down_at = self._true_at = time.monotonic()
+        self._untruth = ""
+
+    def _is_steady(self) -> bool:
+        down, now = self._ways.intersection(self._rack.down()), time.monotonic()
+        # The compute host runs through every fault, and has the verdicts of the whole site.
+        vlans = self._rack.status(self._rack.HOSTS[-1]).get("vlans", {})
+        is_true = bool(down) != (vlans.get("passing", 0) == vlans.get("total"))
+        self._down_at, self._true_at = now if down else self._down_at, now if is_true else self._true_at
+        if now > self._true_at + _STATUS_SECONDS:
+            self._untruth = f"{len(down)} streams are down, and status says: {vlans.get('summary')}"
+        return is_true and now > self._down_at + _STEADY_SECONDS
+
+    def judge(self, title: str, own_seconds: float, is_over: Callable[[float], bool]) -> None:
+        """Watches until traffic is steady and `is_over(seconds since the start)`."""
+        rack = self._rack
+        returns = wait_until(lambda: self._is_steady() and is_over(time.monotonic() - self._began), 2 * PATIENCE, 0.25)
+        gap = max(rack.streams.outcome(way, self._first).gap_ms for way in self._ways) / 1000
+        limit = own_seconds + _MARGIN_SECONDS
+        rack.check(f"{title}: gap {gap:.1f} s, {'within' if gap <= limit else 'OVER'} {limit} s; no duplicate, status true",
+                   returns and not self._untruth)
+        rack.report.block(self._untruth)
+
+
+def inject(rack: RingRack, fault: Fault, *, lingers: bool = False) -> Repair:
+    """With `lingers`, the fault lasts until the tree's timers have run out, even if no stream has noticed it."""
+    longest = rack.protocol.AGE_SECONDS + rack.protocol.OPEN_SECONDS
+    watch, repair = Watch(rack, fault.cut_off), fault.cause(rack)
+    watch.judge(fault.title, longest if fault.is_indirect else rack.protocol.OPEN_SECONDS,
+                lambda seconds: not lingers or seconds > longest + _MARGIN_SECONDS)
+    return repair
+
+
+def _play(rack: RingRack, fault: Fault) -> None:
+    repair = inject(rack, fault, lingers=True)
+    watch = Watch(rack)
+    repair()
+    watch.judge("  repaired", rack.protocol.OPEN_SECONDS, lambda _: rack.obstacle() is None)
+
+
+def run(report: Report) -> None:
+    only = os.environ.get("SLUICE_LAB_ONLY", "")
+    for protocol in (Stp, Rstp):
+        report.title(f"A pseudowire between two switches with {protocol.NAME}")
+        faults = collections.deque(fault for fault in _faults() if re.search(only, f"{protocol.NAME}: {fault.title}"))
+        # A failure must not spoil the faults after it, so those get a new rack.
+        while faults:
+            with SpanRack(report, protocol) as rack:
+                rack.form()
+                failed = report.failed
+                while faults and report.failed == failed:
+                    _play(rack, faults.popleft())
