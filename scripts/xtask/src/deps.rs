@@ -19,7 +19,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("wire", &["user-text"]),
     ("bridge-model", &["user-text", "wire"]),
     ("protocols", &["bridge-model", "wire"]),
-    ("failover", &["bridge-model", "wire"]),
+    // The fail-over simulation also covers the snooping of topology changes.
+    ("failover", &["bridge-model", "protocols", "wire"]),
     (ORACLE, &["bridge-model", "wire"]),
     ("proto", &["bridge-model"]),
     ("cluster-mac-sync", &["bridge-model", "proto"]),

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use bridge_model::key::ClusterKey;
 use failover::claims::{Claim, Outgoing, Received, Setting, Source};
 use failover::gateway::Event;
+use failover::{probing, transit};
 
 use crate::data_plane::DataPlane;
 use crate::disk::{Disk, Identity, Write};
@@ -76,7 +77,16 @@ impl DataPlane {
         }
         (self.claims.last_iteration, self.claims.next_iteration) = (io.now, u64::MAX);
         let received = std::mem::take(&mut self.claims.received);
-        self.probes.record_claims(io.own, &self.gateway, &received);
+        for (source, one) in &received {
+            if let Source::Trunk(trunk, vid) = source
+                && self.gateway.claims().is_current(one)
+            {
+                self.probes.prober.handle(io.own, probing::Event::Claim(trunk, *vid, &one.claim));
+                if one.claim.host != self.view.host {
+                    self.tell_transit(io, transit::Event::Claim(trunk));
+                }
+            }
+        }
         self.handle(io, Event::Claims(&received));
         let is_alone = self.gateway.claims().is_alone();
         if std::mem::replace(&mut self.claims.is_marked, is_alone) != is_alone {

@@ -13,17 +13,21 @@ use bridge_model::topology::Topology;
 use bridge_model::types::{BridgePortRef, Epoch, MacAddr, Name};
 use failover::announce::{Audience, MacSide, Plan, RecentMac, Site, vids_of_peer};
 use failover::claims::{Run, Setting};
-use failover::gateway::{Action, Event, Gateway, Host, LagHold, Peer, Progress, Round, Underlay};
+use failover::gateway::{
+    Action, Event, Gateway, Host, LagHold, NEVER, Peer, Progress, Round, Underlay,
+};
 use failover::switchover::{Relay, Step};
+use failover::transit::{self, Drain};
 use failover::{member, probing};
 
 use crate::claims::ClaimsThread;
 use crate::disk::{Disk, Write};
 use crate::probes::Probes;
 use crate::process::{Io, Output, Task};
-use crate::site::{self, EXTERNAL, INTERFACES, TRUNK, UNDERLAY, VOTERS};
+use crate::site::{self, EXTERNAL, INTERFACES, TRUNK, TRUNKS, UNDERLAY, VOTERS};
 use crate::support::MS;
 use crate::traffic::{self, BROADCAST, Frame};
+use crate::tree::TransitThread;
 use crate::workers::{Image, Ingress, Mark, Workers};
 use crate::world::Surroundings;
 
@@ -37,6 +41,7 @@ pub(crate) struct DataPlane {
     pub(crate) relay: Relay,
     pub(crate) workers: Workers,
     pub(crate) probes: Probes,
+    pub(crate) transit: TransitThread,
     /// The newest image as compiled, without standby entries applied.
     pub(crate) published: Rc<Image>,
     /// The number of table publications so far. `running` holds the publication number that each worker runs.
@@ -45,7 +50,7 @@ pub(crate) struct DataPlane {
     is_takeover_due: bool,
     /// While the control thread compiles: the scopes whose MACs are to be flushed.
     compiling: Option<Vec<Scope>>,
-    is_quiescent: bool,
+    pub(crate) is_quiescent: bool,
     is_control_due: bool,
     is_replay_due: bool,
     /// The time at which a daemon that has no cluster yet starts without one.
@@ -55,7 +60,7 @@ pub(crate) struct DataPlane {
     /// Peers reported down by the protocol thread. This and the next fields are pending inputs to the control thread.
     peers_down: BTreeSet<Name>,
     uplink: Option<Link>,
-    trunk: Link,
+    trunks: [Link; 2],
     underlay: Link,
     tunnels_up: Vec<Name>,
     pub(crate) hold: Option<LagHold>,
@@ -105,8 +110,9 @@ impl DataPlane {
         let run = Run::new(Duration::from_secs(io.random.below(1000)), io.random.below(u64::MAX));
         let mut gateway = Gateway::new(io.own, run, Host { topology: &topology, view: &view });
         gateway.handle(io.own, Event::Set(Setting::Alone(disk.is_alone)));
-        Self {
+        let mut plane = Self {
             probes,
+            transit: TransitThread::new(io.now + 1),
             claims: ClaimsThread::new(disk),
             gateway,
             topology,
@@ -126,13 +132,15 @@ impl DataPlane {
             to_install: None,
             peers_down: BTreeSet::new(),
             uplink: None,
-            trunk: Link::Up,
+            trunks: [Link::Up; 2],
             underlay: Link::Up,
             has_recent_macs: disk.has_recent_macs,
             tunnels_up: Vec::new(),
             hold: None,
             is_stopping: false,
-        }
+        };
+        plane.configure_transit(io);
+        plane
     }
 
     pub(crate) fn run(&mut self, io: &mut Io<'_>, task: Task) {
@@ -148,16 +156,23 @@ impl DataPlane {
                 (self.running[worker], self.workers.images[worker]) = (number, image);
             }
             Task::Frame(ingress, frame) => {
-                if matches!(ingress, Ingress::Trunk) {
-                    self.probes.record_frame(
-                        io.own,
-                        frame,
-                        self.workers.forwards_until(frame.vlan),
-                    );
+                if let Ingress::Trunk(id) = ingress {
+                    // Transit drops no frame, so none is sampled.
+                    let until = if self.has_transit() {
+                        NEVER
+                    } else {
+                        self.workers.forwards_until(frame.vlan)
+                    };
+                    self.probes.record_frame(io.own, id, frame, until);
+                    if id == TRUNK {
+                        self.transit.active.insert(self.workers.vids[frame.vlan]);
+                    }
                 }
                 self.workers.receive(io, ingress, frame);
             }
-            Task::Probe(probe) => self.probes.record_probe(io.own, probe),
+            Task::Probe(id, probe) => self.probes.record_probe(io.own, id, probe),
+            Task::Bpdu(id, frame) => self.record_bpdu(io, id, &frame),
+            Task::Hello(hello) => self.tell_transit(io, transit::Event::Hello(*hello)),
             Task::TrunkReport(report) => self.probes.record_report(io.own, *report),
             Task::Replay => {
                 self.is_replay_due = false;
@@ -197,7 +212,7 @@ impl DataPlane {
         for step in steps {
             match step {
                 Step::ToFabric(_, bytes) => {
-                    io.outputs.push(Output::Trunk(Frame::from_bytes(&bytes)));
+                    io.outputs.push(Output::Trunk(TRUNK, Frame::from_bytes(&bytes)));
                 }
                 Step::ToBridge(table, bytes) => {
                     let from = BridgePortRef::new(table.fid, table.bridge_port);
@@ -241,7 +256,7 @@ impl DataPlane {
             .filter(|(_, bfd)| *bfd == Some(false))
             .map(|(name, _)| name)
             .collect();
-        (self.trunk, self.underlay) = (around.trunk, around.underlay);
+        (self.trunks, self.underlay) = (around.trunks, around.underlay);
         if around.members.contains(&VOTERS) && !std::mem::replace(&mut self.has_recent_macs, true) {
             io.outputs.push(Output::Write(Write::RecentMacs));
         }
@@ -272,6 +287,7 @@ impl DataPlane {
     fn control(&mut self, io: &mut Io<'_>) {
         let steps = [
             Self::install,
+            Self::follow_transit,
             Self::follow_leases,
             Self::follow_probes,
             Self::follow_peers,
@@ -302,6 +318,7 @@ impl DataPlane {
             let me = state.members.by_name(&self.view.host);
             let is_drained = me.is_some_and(|me| state.drained.contains_key(&me.id));
             self.handle(io, Event::Set(Setting::Drained(is_drained)));
+            self.transit.drain = if is_drained { Drain::Drained } else { Drain::None };
             let is_new = !Arc::ptr_eq(&self.topology, &state.topology);
             if is_new {
                 self.topology = Arc::clone(&state.topology);
@@ -327,7 +344,9 @@ impl DataPlane {
     fn follow_probes(&mut self, io: &mut Io<'_>) {
         for action in self.probes.tick(io.own, &self.gateway) {
             match action {
-                probing::Action::Probe(_, probe) => io.outputs.push(Output::Probe(probe)),
+                probing::Action::Probe(trunk, probe) => {
+                    io.outputs.push(Output::Probe(site::interface_of(&trunk), probe));
+                }
                 probing::Action::Report(host, report) => {
                     let to = self.gateway.member(&host);
                     io.outputs.extend(to.map(|to| Output::TrunkReport(to, Box::new(report))));
@@ -371,14 +390,15 @@ impl DataPlane {
     }
 
     fn follow_links(&mut self, io: &mut Io<'_>) {
-        let is_lag_up = self.trunk == Link::Up && self.hold.is_none();
+        let is_lag_up = self.trunks[0] == Link::Up && self.hold.is_none();
         let lags_up = self.topology.lags.keys().filter(|_| is_lag_up).cloned().collect();
-        let [trunk, underlay] =
-            self.view.interfaces.get_disjoint_mut([TRUNK.index(), UNDERLAY.index()]).unwrap();
-        if (trunk.link, underlay.link) != (self.trunk, self.underlay)
-            || self.view.lags_up != lags_up
-        {
-            (trunk.link, underlay.link, self.view.lags_up) = (self.trunk, self.underlay, lags_up);
+        let mut has_changed = self.view.lags_up != lags_up;
+        self.view.lags_up = lags_up;
+        for (id, link) in TRUNKS.into_iter().zip(self.trunks).chain([(UNDERLAY, self.underlay)]) {
+            has_changed |=
+                std::mem::replace(&mut self.view.interfaces[id.index()].link, link) != link;
+        }
+        if has_changed {
             let host = Host { topology: &self.topology, view: &self.view };
             let actions = self.gateway.handle(io.own, Event::Links(host));
             self.carry_out(io, actions);
@@ -386,7 +406,7 @@ impl DataPlane {
         }
     }
 
-    fn compile(&mut self, io: &mut Io<'_>, flushed: Vec<Scope>) {
+    pub(crate) fn compile(&mut self, io: &mut Io<'_>, flushed: Vec<Scope>) {
         self.compiling = Some(flushed);
         let longest = io.random.pick(&[1000, 1000, 5000, 30_000]);
         io.soon(200, longest, Task::Publish);
@@ -401,6 +421,7 @@ impl DataPlane {
         self.published = image(&self.topology, &self.view, epoch, numbering);
         self.is_quiescent = false;
         self.handle_with_host(io, |host| Event::Publishing(epoch, host));
+        self.configure_transit(io);
         self.probes.configure(io.own, Host { topology: &self.topology, view: &self.view });
         self.send(io, &self.gateway.failed_over());
         self.wake_takeover(io);

@@ -15,7 +15,7 @@ pub(crate) use self::kinds::{KINDS, Kind, OF_A_PORT, POWER_OFF, SILENT};
 use crate::scenarios::Script;
 use crate::site::{Arbitration, Bfd, EXTERNAL, Layout, VOTERS};
 use crate::support::{MS, Random};
-use crate::{lease_faults, rebalance};
+use crate::{lease_faults, rebalance, tree};
 
 /// The time by which a fault of a port is found and its VLANs have moved, in milliseconds on the default timers.
 pub(crate) const PORT_FOUND: u64 = 8000;
@@ -133,6 +133,12 @@ pub(crate) enum Class {
     Port,
     /// Like `Port`, with two faults of any gateway.
     PortAndOther,
+    /// One fault in [`Layout::Ring`], and its repair.
+    Ring,
+    RingThree,
+    /// One fault in [`Layout::Span`], and its repair.
+    Span,
+    SpanThree,
 }
 
 /// The gateways expected to forward at the end of a run, among those that run, have a trunk and are not drained.
@@ -157,6 +163,47 @@ pub(crate) struct Trigger {
 }
 
 impl Class {
+    const fn layouts(self) -> &'static [Layout] {
+        match self {
+            Self::Switchover | Self::Refounded | Self::Rebalance => &[Layout::Pair, Layout::Trio],
+            Self::Process | Self::Link | Self::Two | Self::Three | Self::TwoAmidChanges => &[
+                Layout::Pair,
+                Layout::Pair,
+                Layout::Trio,
+                Layout::Mlag,
+                Layout::Stp,
+                Layout::Single,
+            ],
+            Self::NoController | Self::ControllerAndOther | Self::RebalanceAndOther => {
+                &[Layout::Pair, Layout::Trio, Layout::Mlag]
+            }
+            Self::WhileCompiling
+            | Self::NoManagement
+            | Self::NoManagementAndOther
+            | Self::Switches
+            | Self::WrongDisk
+            | Self::WrongDiskAndOther
+            | Self::FullDisk
+            | Self::Forming
+            | Self::Shrinking
+            | Self::Alone
+            | Self::SilentUnderlay
+            | Self::SilentUnderlayAndOther
+            | Self::Forgery
+            | Self::ForgeryAndOther => &[Layout::Pair, Layout::Trio, Layout::Mlag, Layout::Stp],
+            Self::TwoBoxes | Self::TwoBoxesAndThree | Self::Degraded | Self::WitnessDown => {
+                &[Layout::Pair, Layout::Pair, Layout::Mlag, Layout::Stp]
+            }
+            Self::Anycast | Self::EquallySilent => &[Layout::Pair, Layout::Mlag],
+            Self::Port | Self::PortAndOther => &[Layout::Pair, Layout::Trio, Layout::Stp],
+            Self::TwoDrains => &[Layout::Trio],
+            Self::Ring | Self::RingThree => &[Layout::Ring],
+            Self::Span | Self::SpanThree => &[Layout::Span],
+            _ if self.has_probes() => &[Layout::Pair, Layout::Pair, Layout::Trio],
+            _ => &[Layout::Pair],
+        }
+    }
+
     /// Whether the faults of the class come from [`Plan::draw`].
     pub(crate) const fn is_about_leases(self) -> bool {
         self as u8 <= Self::Anycast as u8
@@ -191,6 +238,7 @@ pub(crate) struct Plan {
     pub(crate) arbitration: Arbitration,
     pub(crate) bfd: Bfd,
     pub(crate) has_probes: bool,
+    pub(crate) tree: Option<tree::Setup>,
     pub(crate) timers: Failover,
     pub(crate) faults: Vec<Fault>,
     pub(crate) trigger: Option<Trigger>,
@@ -210,44 +258,6 @@ impl Plan {
             _ if class.is_about_leases() => Failover::DEFAULT,
             _ => Failover::new(Duration::from_millis(20), 3).unwrap(),
         };
-        let layouts: &[Layout] = match class {
-            Class::Switchover | Class::Refounded | Class::Rebalance => {
-                &[Layout::Pair, Layout::Trio]
-            }
-            Class::Process | Class::Link | Class::Two | Class::Three | Class::TwoAmidChanges => &[
-                Layout::Pair,
-                Layout::Pair,
-                Layout::Trio,
-                Layout::Mlag,
-                Layout::Stp,
-                Layout::Single,
-            ],
-            Class::NoController | Class::ControllerAndOther | Class::RebalanceAndOther => {
-                &[Layout::Pair, Layout::Trio, Layout::Mlag]
-            }
-            Class::WhileCompiling
-            | Class::NoManagement
-            | Class::NoManagementAndOther
-            | Class::Switches
-            | Class::WrongDisk
-            | Class::WrongDiskAndOther
-            | Class::FullDisk
-            | Class::Forming
-            | Class::Shrinking
-            | Class::Alone
-            | Class::SilentUnderlay
-            | Class::SilentUnderlayAndOther
-            | Class::Forgery
-            | Class::ForgeryAndOther => &[Layout::Pair, Layout::Trio, Layout::Mlag, Layout::Stp],
-            Class::TwoBoxes | Class::TwoBoxesAndThree | Class::Degraded | Class::WitnessDown => {
-                &[Layout::Pair, Layout::Pair, Layout::Mlag, Layout::Stp]
-            }
-            Class::Anycast | Class::EquallySilent => &[Layout::Pair, Layout::Mlag],
-            Class::Port | Class::PortAndOther => &[Layout::Pair, Layout::Trio, Layout::Stp],
-            Class::TwoDrains => &[Layout::Trio],
-            _ if class.has_probes() => &[Layout::Pair, Layout::Pair, Layout::Trio],
-            _ => &[Layout::Pair],
-        };
         let expectation = match class {
             Class::NoManagement
             | Class::NoManagementAndOther
@@ -257,13 +267,14 @@ impl Plan {
             | Class::Degraded => Expectation::Survivor,
             _ => Expectation::Majority,
         };
-        let (layout, arbitration) = (random.pick(layouts), Arbitration::Majority);
+        let (layout, arbitration) = (random.pick(class.layouts()), Arbitration::Majority);
         let mut plan = Self {
             class,
             layout,
             arbitration,
             bfd: Bfd::All,
             has_probes: class.has_probes(),
+            tree: None,
             timers,
             faults: Vec::new(),
             trigger: None,
@@ -276,6 +287,9 @@ impl Plan {
                 .contains(&(class as u8)) =>
             {
                 lease_faults::write(&mut plan, seed, random);
+            }
+            None if matches!(layout, Layout::Ring | Layout::Span) => {
+                tree::write_faults(&mut plan, seed, random)
             }
             None => Script::write(&mut plan, random),
         }

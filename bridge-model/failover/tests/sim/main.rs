@@ -50,6 +50,8 @@ mod support;
 #[cfg(test)]
 mod traffic;
 #[cfg(test)]
+mod tree;
+#[cfg(test)]
 mod workers;
 #[cfg(test)]
 mod world;

@@ -9,9 +9,10 @@ use crate::disk::Identity;
 use crate::faults::{Kind, OF_A_PORT};
 use crate::paths::Message;
 use crate::process::Task;
-use crate::site::{self, Bfd, EXTERNAL, HOSTS, Layout, VOTERS};
+use crate::site::{self, Bfd, EXTERNAL, HOSTS, Layout, TRUNK, VOTERS};
 use crate::support::{MS, Random};
 use crate::traffic::{BROADCAST, FABRIC, Frame};
+use crate::tree::Payload;
 use crate::workers::{Ingress, Mark};
 use crate::world::{SimEvent, World};
 
@@ -38,11 +39,17 @@ impl World {
     fn underlay_works(&self, host: usize, one_way: Kind) -> bool {
         self.is_running(host)
             && self.has_own_address(host)
-            && !self.has(host, &[Kind::Dark, Kind::Blackhole, one_way])
+            && !self.has(host, &[Kind::Dark, Kind::Blackhole, Kind::StalledWorkers, one_way])
     }
 
-    fn underlay_passes(&self, from: usize, to: usize) -> bool {
-        self.underlay_works(from, Kind::UnderlayMute) && self.underlay_works(to, Kind::UnderlayDeaf)
+    fn is_cut_from_sibling(&self, from: usize, to: usize) -> bool {
+        from + to == 1 && self.has(from, &[Kind::ToSibling])
+    }
+
+    pub(crate) fn underlay_passes(&self, from: usize, to: usize) -> bool {
+        self.underlay_works(from, Kind::UnderlayMute)
+            && self.underlay_works(to, Kind::UnderlayDeaf)
+            && !self.is_cut_from_sibling(from, to)
     }
 
     pub(crate) fn has_underlay(&self, host: usize) -> bool {
@@ -119,6 +126,13 @@ impl World {
                     self.transmit(SimEvent::Task(to, None, task));
                 }
             }
+            Destination::Trunk(trunk, vid) if self.plan.tree.is_some() => {
+                self.leave_host(
+                    from,
+                    site::interface_of(trunk),
+                    Payload::Claim(site::vlan(*vid), payload),
+                );
+            }
             Destination::Trunk(_, vid) => {
                 let vlan = site::vlan(*vid);
                 self.flood_claim(from, vlan, &payload);
@@ -137,7 +151,8 @@ impl World {
         }
         if self.is_external(to) {
             self.ledger.arrive(to, frame);
-        } else if self.underlay_works(to, Kind::UnderlayDeaf) {
+        } else if self.underlay_works(to, Kind::UnderlayDeaf) && !self.is_cut_from_sibling(from, to)
+        {
             self.transmit(SimEvent::Task(
                 to,
                 None,
@@ -166,7 +181,7 @@ impl World {
         if self.plan.bfd == Bfd::None || self.plan.bfd == Bfd::Gateways && !are_gateways {
             return None;
         }
-        let works = self.has_underlay(host) && self.has_underlay(peer);
+        let works = self.underlay_passes(host, peer) && self.underlay_passes(peer, host);
         let (is_up, follows_at) = &mut self.hosts[host].bfd[peer];
         if *is_up == works {
             *follows_at = None;
@@ -197,7 +212,7 @@ impl World {
 
     pub(crate) fn flood_probe(&mut self, from: usize, probe: Probe) {
         for host in self.receivers(from, site::vlan(probe.vid), None) {
-            self.transmit(SimEvent::Task(host, None, Task::Probe(probe)));
+            self.transmit(SimEvent::Task(host, None, Task::Probe(TRUNK, probe)));
         }
     }
 
@@ -218,7 +233,7 @@ impl World {
             self.ledger.arrive(FABRIC, frame);
         }
         for host in self.receivers(from, frame.vlan, known) {
-            self.transmit(SimEvent::Task(host, None, Task::Frame(Ingress::Trunk, frame)));
+            self.transmit(SimEvent::Task(host, None, Task::Frame(Ingress::Trunk(TRUNK), frame)));
         }
     }
 

@@ -1,9 +1,9 @@
 //! Models the control thread's part in trunk probing, and the frames that a faulty switch port passes.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bridge_model::types::{Name, VlanId};
-use failover::claims::{Received, Source};
+use bridge_model::types::{InterfaceId, Name, VlanId};
 use failover::gateway::{Gateway, Host};
 use failover::probing::{Action, Counters, Event, Probe, Prober, Report, Sighting};
 
@@ -18,8 +18,7 @@ pub(crate) const PRUNED: usize = 1;
 #[derive(Debug)]
 pub(crate) struct Probes {
     pub(crate) prober: Prober,
-    trunk: Name,
-    counters: Counters,
+    trunks: BTreeMap<InterfaceId, (Name, Counters)>,
     vids: [VlanId; 2],
 }
 
@@ -27,8 +26,9 @@ impl Probes {
     pub(crate) fn new(host: usize, run: u64) -> Self {
         Self {
             prober: Prober::new(site::name(host), run),
-            trunk: format!("t{host}").parse().unwrap(),
-            counters: Counters::default(),
+            trunks: site::TRUNKS
+                .map(|id| (id, (site::trunk_on(host, id), Counters::default())))
+                .into(),
             vids: site::vids(),
         }
     }
@@ -37,23 +37,8 @@ impl Probes {
         self.prober.handle(now, Event::Configured(host));
     }
 
-    pub(crate) fn record_probe(&mut self, now: Duration, probe: Probe) {
-        self.prober.handle(now, Event::Probe(&self.trunk, probe));
-    }
-
-    pub(crate) fn record_claims(
-        &mut self,
-        now: Duration,
-        gateway: &Gateway,
-        claims: &[(Source, Received)],
-    ) {
-        for (source, received) in claims {
-            if let Source::Trunk(trunk, vid) = source
-                && gateway.claims().is_current(received)
-            {
-                self.prober.handle(now, Event::Claim(trunk, *vid, &received.claim));
-            }
-        }
+    pub(crate) fn record_probe(&mut self, now: Duration, id: InterfaceId, probe: Probe) {
+        self.prober.handle(now, Event::Probe(&self.trunks[&id].0, probe));
     }
 
     pub(crate) fn record_report(&mut self, now: Duration, report: Report) {
@@ -61,13 +46,20 @@ impl Probes {
     }
 
     /// Counts a data frame. Only frames of a VLAN that the trunk does not forward are sampled with their addresses.
-    pub(crate) fn record_frame(&mut self, now: Duration, frame: Frame, forwards_until: Duration) {
-        self.counters.data += 1;
-        if self.prober.is_in_doubt(&self.trunk) {
+    pub(crate) fn record_frame(
+        &mut self,
+        now: Duration,
+        id: InterfaceId,
+        frame: Frame,
+        forwards_until: Duration,
+    ) {
+        let Some((trunk, counters)) = self.trunks.get_mut(&id) else { return };
+        counters.data += 1;
+        if self.prober.is_in_doubt(trunk) {
             let is_physical_flood =
                 now >= forwards_until && (frame.source, frame.destination) == (SERVER, BROADCAST);
             let sighting = Sighting { vid: self.vids[frame.vlan], is_physical_flood };
-            self.prober.handle(now, Event::Frame(&self.trunk, sighting));
+            self.prober.handle(now, Event::Frame(trunk, sighting));
         }
     }
 
@@ -75,7 +67,7 @@ impl Probes {
         if !self.prober.is_due(now) {
             return Vec::new();
         }
-        let readings = self.prober.readings(gateway, [(self.trunk.clone(), self.counters)].into());
+        let readings = self.prober.readings(gateway, self.trunks.values().cloned().collect());
         self.prober.handle(now, Event::Round(&readings))
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bridge_model::assignment::{Generation, Incarnation};
 use bridge_model::replicated::{self, MemberRole, NodeId, Replicated};
+use bridge_model::types::InterfaceId;
 use failover::claims::{Destination, Source};
 use failover::coordinator::{self, Coordinator};
 use failover::gateway::{self, Takeover};
@@ -14,6 +15,7 @@ use failover::heartbeat::Heartbeat;
 use failover::member::{self, Failed, Member, Order, Overview};
 use failover::probing::{Probe, Report};
 use failover::rebalance::{Rebalancer, Step};
+use failover::transit::Hello;
 
 use crate::data_plane::DataPlane;
 use crate::disk::{Disk, Identity, Write};
@@ -50,7 +52,9 @@ pub(crate) enum Task {
     /// The switchover relay is due to replay its queued frames.
     Replay,
     Frame(Ingress, Frame),
-    Probe(Probe),
+    Probe(InterfaceId, Probe),
+    Bpdu(InterfaceId, Vec<u8>),
+    Hello(Box<Hello>),
     TrunkReport(Box<Report>),
     /// An iteration of the claims thread.
     Claims,
@@ -82,8 +86,8 @@ pub(crate) enum Output {
     Propose(Box<replicated::Action>),
     /// An event for the process's own heartbeat thread.
     ToMember(member::Event),
-    Trunk(Frame),
-    Probe(Probe),
+    Trunk(InterfaceId, Frame),
+    Probe(InterfaceId, Probe),
     /// Trunk probes have withdrawn the host's trunk.
     Withdrawn,
     Vm(Frame),

@@ -18,9 +18,11 @@ pub(crate) const VOTERS: usize = 3;
 pub(crate) const WITNESS: usize = 2;
 /// The location index of the VMs behind an external VTEP. No host with VMs uses it in the layouts that have one.
 pub(crate) const EXTERNAL: usize = WITNESS;
-pub(crate) const INTERFACES: [&str; 4] = ["vm0", "vm1", "trunk", "underlay"];
+pub(crate) const INTERFACES: [&str; 5] = ["vm0", "vm1", "trunk", "underlay", "trunk2"];
 pub(crate) const TRUNK: InterfaceId = InterfaceId(2);
 pub(crate) const UNDERLAY: InterfaceId = InterfaceId(3);
+/// Only [`Layout::Ring`] uses the second.
+pub(crate) const TRUNKS: [InterfaceId; 2] = [TRUNK, InterfaceId(4)];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Layout {
@@ -32,6 +34,10 @@ pub(crate) enum Layout {
     Mlag,
     /// Like `Pair`, in mode `stp-transparent`.
     Stp,
+    /// Like `Stp`, with transit between [two switches](crate::tree). Each gateway has a trunk to both.
+    Ring,
+    /// Like `Ring`, with one trunk on each gateway and a pseudowire between them.
+    Span,
     /// Like `Pair`, but only the first gateway has a trunk, so it needs no lease.
     Single,
 }
@@ -82,11 +88,22 @@ impl Layout {
         if self == Self::Mlag { "t" } else { ["t0", "t1", "t2"][host] }.parse().unwrap()
     }
 
+    /// The gateway bridge's mode, with the keys that go with it.
+    const fn mode(self) -> &'static str {
+        match self {
+            Self::Pair | Self::Trio | Self::Single => "lease",
+            Self::Mlag => "mlag",
+            Self::Stp => "stp-transparent",
+            Self::Ring => "stp-transparent, transit: true",
+            Self::Span => "stp-transparent, transit: true, pseudowire: true",
+        }
+    }
+
     /// The hosts that have a trunk.
     pub(crate) const fn gateways(self) -> std::ops::Range<usize> {
         match self {
             Self::Single => 0..1,
-            Self::Pair | Self::Mlag | Self::Stp => 0..2,
+            Self::Pair | Self::Mlag | Self::Stp | Self::Ring | Self::Span => 0..2,
             Self::Trio => 0..3,
         }
     }
@@ -95,6 +112,14 @@ impl Layout {
     pub(crate) fn forwarding_hosts(self) -> impl Iterator<Item = usize> + Clone {
         (0..HOSTS).filter(move |host| self.role(*host) != MemberRole::Witness)
     }
+}
+
+pub(crate) fn trunk_on(host: usize, interface: InterfaceId) -> Name {
+    format!("{}{host}", if interface == TRUNK { 't' } else { 'u' }).parse().unwrap()
+}
+
+pub(crate) fn interface_of(trunk: &Name) -> InterfaceId {
+    TRUNKS[usize::from(trunk.as_str().starts_with('u'))]
 }
 
 pub(crate) const fn id(host: usize) -> NodeId {
@@ -161,16 +186,17 @@ fn text(plan: &Plan, now: u64, gateways: &[usize]) -> String {
             .unwrap();
         }
     }
-    let trunk = |host| {
+    let trunk = |host, id: InterfaceId| {
+        let (name, interface) = (trunk_on(host, id), INTERFACES[id.index()]);
         format!(
-            "{{name: t{host}, gatewayBridge: gw, host: h{host}, interface: trunk, allowed: [{allowed}]}}"
+            "{{name: {name}, gatewayBridge: gw, host: h{host}, interface: {interface}, allowed: [{allowed}]}}"
         )
     };
-    let mut trunks = gateways.iter().map(trunk).collect::<Vec<_>>().join(",");
-    let (mut mode, mut lags) =
-        (if layout == Layout::Stp { "stp-transparent" } else { "lease" }, "");
+    let cabled = &TRUNKS[..=usize::from(layout == Layout::Ring)];
+    let trunks = gateways.iter().flat_map(|host| cabled.iter().map(|id| trunk(*host, *id)));
+    let mut trunks = trunks.collect::<Vec<_>>().join(",");
+    let (mode, mut lags) = (layout.mode(), "");
     if layout == Layout::Mlag {
-        mode = "mlag";
         lags =
             "{name: bond, members: [{host: h0, interface: trunk}, {host: h1, interface: trunk}]}";
         trunks = format!("{{name: t, gatewayBridge: gw, lag: bond, allowed: [{allowed}]}}");

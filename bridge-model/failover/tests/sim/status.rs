@@ -26,7 +26,7 @@ pub(crate) struct Status {
     /// The newest report of each member, and when it arrived.
     reports: BTreeMap<Name, (Duration, MemberReport)>,
     monitor: Monitor,
-    coverage: Coverage,
+    pub(crate) coverage: Coverage,
 }
 
 impl DataPlane {
@@ -38,7 +38,9 @@ impl DataPlane {
             stalled: &[],
             is_cut_off: self.gateway.is_cut_off() || self.gateway.is_underlay_silent(),
         };
-        let trunks = plane.trunks(&self.probes.prober.continuity(), |slot| {
+        let mut continuity = self.probes.prober.continuity();
+        self.transit.machine.add_continuity(now, &mut continuity);
+        let trunks = plane.trunks(&continuity, |slot| {
             self.workers.deadlines.get(slot).is_none_or(|end| now < *end)
         });
         let own = plane.forwarded_on(&trunks);

@@ -7,7 +7,9 @@ use std::time::Duration;
 use bridge_model::compile::{BridgePortRoute, Class, Numbering, Redirect, Tables, TaggedClasses};
 use bridge_model::switchover::{Copies, FrameOutcome, FrameReport};
 use bridge_model::topology::SendsTo;
-use bridge_model::types::{BridgePortId, BridgePortRef, Epoch, Fid, PeerId, SegmentId, VlanId};
+use bridge_model::types::{
+    BridgePortId, BridgePortRef, Epoch, Fid, InterfaceId, PeerId, SegmentId, VlanId,
+};
 use failover::gateway::{DeadlineSlot, NEVER};
 
 use crate::process::{Io, Output};
@@ -34,7 +36,8 @@ pub(crate) struct Mark {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Ingress {
     Vm,
-    Trunk,
+    /// A trunk or a pseudowire.
+    Trunk(InterfaceId),
     Tunnel(usize, Mark),
 }
 
@@ -95,24 +98,27 @@ impl Image {
 }
 
 impl Workers {
-    fn deadline(&self, is_bum: bool) -> Duration {
-        let slots = self
-            .deadlines
-            .iter()
-            .filter(|(slot, _)| is_bum || **slot == DeadlineSlot::Trunk(TRUNK));
+    fn deadline(&self, trunk: InterfaceId, is_bum: bool) -> Duration {
+        let slots = self.deadlines.iter().filter(|(slot, _)| match slot {
+            DeadlineSlot::Trunk(id) => *id == trunk,
+            DeadlineSlot::Bum(_) => is_bum,
+        });
         slots.map(|(_, deadline)| *deadline).min().unwrap_or(NEVER)
     }
 
     /// Returns until when any worker would flood into a VLAN of the physical network.
     pub(crate) fn forwards_until(&self, vlan: usize) -> Duration {
-        let floods = |image: &Rc<Image>| {
-            image.fids[vlan].is_some_and(|fid| {
-                let mut routes =
-                    image.tables.fids[fid.index()].flood.iter().map(|to| image.route(fid, *to));
-                routes.any(|route| matches!(route, BridgePortRoute::Port { interface: TRUNK, .. }))
-            })
-        };
-        if self.images.iter().any(floods) { self.deadline(true) } else { Duration::ZERO }
+        let domains = self.images.iter().filter_map(|image| Some((image, image.fids[vlan]?)));
+        let routes = domains.flat_map(|(image, fid)| {
+            image.tables.fids[fid.index()].flood.iter().map(move |to| image.route(fid, *to))
+        });
+        let deadlines = routes.filter_map(|route| match route {
+            BridgePortRoute::Port { interface, .. } if interface >= TRUNK => {
+                Some(self.deadline(interface, true))
+            }
+            _ => None,
+        });
+        deadlines.max().unwrap_or_default()
     }
 
     pub(crate) fn receive(&mut self, io: &mut Io<'_>, ingress: Ingress, frame: Frame) {
@@ -139,13 +145,20 @@ impl Workers {
         ingress: Ingress,
         frame: Frame,
     ) -> Option<Inside<'a>> {
+        let mut may_enter = true;
         let class = match ingress {
             Ingress::Vm => &image.tables.interfaces[frame.vlan].untagged,
-            Ingress::Trunk => match &image.tables.interfaces[TRUNK.index()].tagged {
-                TaggedClasses::Trunk { classes, .. } => classes.get(self.vids[frame.vlan]),
-                TaggedClasses::All(class) => class,
-                TaggedClasses::Transparent { .. } | TaggedClasses::Payload => return None,
-            },
+            Ingress::Trunk(id) => {
+                let (table, has_lease) =
+                    (image.tables.interfaces.get(id.index())?, io.own < self.deadline(id, false));
+                let transit = table.transit.as_ref().filter(|_| !has_lease);
+                may_enter = has_lease || transit.is_some();
+                match transit.map_or(&table.tagged, |transit| &transit.tagged) {
+                    TaggedClasses::Trunk { classes, .. } => classes.get(self.vids[frame.vlan]),
+                    TaggedClasses::All(class) => class,
+                    TaggedClasses::Transparent { .. } | TaggedClasses::Payload => return None,
+                }
+            }
             Ingress::Tunnel(host, mark) => {
                 let (fid, peer) = (image.fids[frame.vlan]?, image.peer(host)?);
                 let sender = image.port_to(fid, host)?;
@@ -156,9 +169,9 @@ impl Workers {
                 return Some(Inside { image, frame, fid, from, by_tunnel: Some(host), mark });
             }
         };
-        let is_trunk = matches!(ingress, Ingress::Trunk);
+        let is_trunk = matches!(ingress, Ingress::Trunk(_));
         match *class {
-            Class::Forward { fid, bridge_port } if !is_trunk || io.own < self.deadline(false) => {
+            Class::Forward { fid, bridge_port } if may_enter => {
                 self.reached.extend(is_trunk.then_some((fid, frame.destination)));
                 let segment =
                     image.tables.fids[fid.index()].bridge_ports[bridge_port.index()].segment;
@@ -257,10 +270,12 @@ impl Workers {
         to: BridgePortId,
     ) {
         match image.route(fid, to) {
-            BridgePortRoute::Port { interface: TRUNK, .. } => {
-                let may_flood = image.tables.fids[fid.index()].takes_floods(to);
-                if io.own < self.deadline(mark.is_flooded) && (may_flood || !mark.is_flooded) {
-                    io.outputs.push(Output::Trunk(frame));
+            BridgePortRoute::Port { interface, .. } if interface >= TRUNK => {
+                let table = &image.tables.fids[fid.index()];
+                let is_open =
+                    table.is_transit || io.own < self.deadline(interface, mark.is_flooded);
+                if is_open && (table.takes_floods(to) || !mark.is_flooded) {
+                    io.outputs.push(Output::Trunk(interface, frame));
                 }
             }
             BridgePortRoute::Port { .. } => io.outputs.push(Output::Vm(frame)),

@@ -21,6 +21,7 @@ use crate::silence::NextHops;
 use crate::site::{self, Arbitration, HOSTS, VOTERS, WITNESS};
 use crate::support::{Clock, MS, Random};
 use crate::traffic::{self, BROADCAST, FABRIC, Frame, Ledger, SERVER, Switch};
+use crate::tree::{self, Payload, Switches};
 use crate::workers::Ingress;
 
 /// The environment as a process observes it at a tick.
@@ -31,7 +32,7 @@ pub(crate) struct Surroundings {
     /// The other reachable members. `gossip` has the failures that they report.
     pub(crate) members: Vec<usize>,
     pub(crate) gossip: Vec<(Generation, Failed)>,
-    pub(crate) trunk: Link,
+    pub(crate) trunks: [Link; 2],
     pub(crate) underlay: Link,
     pub(crate) controller: Link,
     /// The BFD state of each peer; `None` without a session.
@@ -52,6 +53,7 @@ pub(crate) enum SimEvent {
     Propose(usize, u64, Box<Action>),
     /// A frame reaches the switch by a port.
     Switch(usize, Frame),
+    Tree(tree::Event),
     Traffic,
     Forge,
     Status,
@@ -85,6 +87,8 @@ pub(crate) struct World {
     /// The claims that an end host has seen, each with its VLAN.
     pub(crate) trunk_claims: Vec<(usize, Rc<[u8]>)>,
     pub(crate) switch: Switch,
+    /// They replace `switch` if the plan has a tree.
+    pub(crate) switches: Switches,
     pub(crate) ledger: Ledger,
     /// The MAC of each VM, and the time at which the VM stops sending.
     vms: Vec<(u8, u64)>,
@@ -115,6 +119,7 @@ impl World {
         let busy = plan.ready() - plan.scaled(100)..plan.last_change() + plan.scaled(200);
         let vms = vms.map(|vm| (vm, random.between(busy.start, busy.end))).collect();
         let mut world = Self {
+            switches: plan.tree.map(Switches::new).unwrap_or_default(),
             plan,
             now: 0,
             random,
@@ -144,7 +149,10 @@ impl World {
         for fault in world.plan.faults.clone() {
             world.schedule(fault);
         }
-        if world.plan.class != Class::SilentAndQuiet {
+        if let Some(setup) = world.plan.tree {
+            world.note(format!("{setup:?}"));
+            world.at(0, SimEvent::Tree(tree::Event::Tick));
+        } else if world.plan.class != Class::SilentAndQuiet {
             world.at(world.plan.ready() - world.plan.scaled(300), SimEvent::Traffic);
         }
         world
@@ -186,6 +194,7 @@ impl World {
                 SimEvent::Status => self.review_status(),
                 SimEvent::Forge => self.forge(),
                 SimEvent::Switch(port, frame) => self.switch(port, frame),
+                SimEvent::Tree(event) => self.run_tree(event),
                 SimEvent::Traffic => self.send_traffic(),
             }
         }
@@ -264,7 +273,7 @@ impl World {
             log,
             members,
             gossip,
-            trunk: link(self.has(host, &[Kind::Trunk])),
+            trunks: self.trunk_links(host),
             underlay: link(self.has(host, &[Kind::Dark])),
             controller: link(self.has(host, &[Kind::Controller])),
             peers: peers.map(|peer| (peer, self.bfd(host, peer))).collect(),
@@ -335,10 +344,16 @@ impl World {
             Output::Propose(action) => {
                 self.soon(MS, 5 * MS, SimEvent::Propose(host, run, action));
             }
-            Output::Trunk(frame) if self.has_trunk(host) => {
+            Output::Trunk(id, frame) if self.plan.tree.is_some() => {
+                self.leave_host(host, id, Payload::Data(frame))
+            }
+            Output::Probe(id, probe) if self.plan.tree.is_some() => {
+                self.leave_host(host, id, Payload::Probe(probe))
+            }
+            Output::Trunk(_, frame) if self.has_trunk(host) => {
                 self.transmit(SimEvent::Switch(host, frame));
             }
-            Output::Probe(probe) => self.flood_probe(host, probe),
+            Output::Probe(_, probe) => self.flood_probe(host, probe),
             Output::Withdrawn => self.withdrawals.push(host),
             Output::Tunnel(to, mark, frame) => self.tunnel(host, to, mark, frame),
             Output::Vm(frame) => self.ledger.arrive(host, frame),
@@ -346,7 +361,7 @@ impl World {
             Output::Step if host < VOTERS => self.count_step(),
             Output::TookOver(takeover) => self.takeovers.push((host, *takeover)),
             Output::Note(line) => self.note(format!("h{host}: {line}")),
-            Output::Trunk(_) | Output::Step | Output::ToMember(_) | Output::TrunkReport(..) => {}
+            Output::Trunk(..) | Output::Step | Output::ToMember(_) | Output::TrunkReport(..) => {}
         }
     }
 

@@ -101,6 +101,17 @@ pub(crate) enum Kind {
     LogStall,
     /// The operator sets these timers in the site, and restores the previous ones when the fault ends.
     Retime(Failover),
+    /// The host's workers stall, and its links stay up.
+    StalledWorkers,
+    /// The underlay loses what the host sends to the other gateway.
+    ToSibling,
+    /// This one of [two switches](crate::tree) is off.
+    SwitchOff(usize),
+    /// The host's cable to this switch is pulled.
+    Cable(usize),
+    /// That cable keeps carrier, and loses what the switch sends.
+    CableFrom(usize),
+    CableTo(usize),
 }
 
 impl Kind {

@@ -1,0 +1,221 @@
+//! The end hosts' traffic, and the tests: no loop, no duplicate, traffic returns, and status is true.
+
+use failover::coverage::VlanState;
+
+use super::faults::STATUS_LAG;
+use super::protocol::{HELLO, State};
+use super::switches::EDGE;
+use super::{DIRECT, Payload, SERVERS};
+use crate::checks::{Verdict, describe, has_arrived, no_two_hosts_forward_one_vlan};
+use crate::classes::run_seeds;
+use crate::faults::{Class, Kind};
+use crate::site::{self, Arbitration, HOSTS, Layout};
+use crate::support::MS;
+use crate::traffic::{self, BROADCAST, Sent};
+use crate::world::World;
+
+/// The host that has only VMs.
+const COMPUTE: usize = HOSTS - 1;
+const LOCATIONS: [usize; 3] = [SERVERS[0], SERVERS[1], COMPUTE];
+
+impl World {
+    fn speak(&mut self, vlan: usize, source: u8, destination: u8) {
+        match SERVERS.iter().position(|at| *at == traffic::location(source)) {
+            Some(switch) => {
+                let frame = self.ledger.number(self.now, vlan, source, destination);
+                self.reach_switch(switch, EDGE, &Payload::Data(frame));
+            }
+            None => self.send(vlan, source, destination),
+        }
+    }
+
+    /// Sends one frame. Only the first end host of a location talks, so the MACs of the others can go stale.
+    pub(super) fn chatter(&mut self) {
+        let [source, other] = [(); 2].map(|()| traffic::vms(self.random.pick(&LOCATIONS)).start);
+        let (vlan, destination) =
+            (self.random.pick(&[0, 1]), if source == other { BROADCAST } else { other });
+        self.speak(vlan, source, destination);
+    }
+
+    /// Sends to each end host of two locations from the other location, and describes a frame that is lost.
+    fn loss(&mut self, vlan: usize, [one, other]: [usize; 2]) -> Option<String> {
+        let first = self.ledger.0.len();
+        for (from, to) in [(one, other), (other, one)] {
+            traffic::vms(to).for_each(|mac| self.speak(vlan, traffic::vms(from).start, mac));
+        }
+        let sent = first..self.ledger.0.len();
+        self.run_until(self.now + 2 * MS);
+        self.ledger.0[sent].iter().find(|one| !has_arrived(self, one)).map(describe)
+    }
+
+    fn cable_works(&self, switch: usize, port: usize) -> bool {
+        let far = if port == DIRECT { Kind::CableFrom(1 - switch) } else { Kind::CableTo(switch) };
+        self.is_plugged(switch, port)
+            && !self.has(port, &[Kind::CableFrom(switch), far, Kind::Pause])
+    }
+
+    fn switches_have_a_path(&self) -> bool {
+        let is_end = |at| {
+            self.cable_works(at, at) && self.underlay_passes(at, 1 - at) && !self.is_drained(at)
+        };
+        (0..=DIRECT).any(|port| self.cable_works(0, port) && self.cable_works(1, port))
+            || self.plan.layout == Layout::Span && (0..2).all(is_end)
+    }
+
+    fn overlay_has_a_path(&self) -> bool {
+        (0..2).any(|host| {
+            (0..2).any(|switch| self.cable_works(switch, host))
+                && self.has_underlay(host)
+                && !self.is_drained(host)
+        })
+    }
+
+    /// A known hole: while the tree blocks the other end of a pseudowire, no trunk can miss what this one fails to send.
+    fn open_trunk_is_mute(&self, vlan: usize) -> bool {
+        let is_mute = |at: usize| self.hosts[at].faults == [Kind::CableTo(at)];
+        self.plan.layout == Layout::Span
+            && (0..2).any(|at| {
+                is_mute(at) && self.switches.state(1 - at, 1 - at, vlan) == State::Discarding
+            })
+    }
+
+    /// Whether the tree's path between the switches has lost the direction towards the root. No BPDU goes that way, so
+    /// the tree keeps the path, as it would a plain cable.
+    fn tree_is_misled(&self, vlan: usize) -> bool {
+        let root = self.setup().root ^ (vlan & usize::from(self.setup().is_per_vlan));
+        let is_open = |port| self.switches.state(1 - root, port, vlan) == State::Forwarding;
+        (0..=DIRECT).any(|port| {
+            let far =
+                if self.plan.layout == Layout::Span && port != DIRECT { 1 - root } else { port };
+            is_open(far)
+                && self.has(port, &[Kind::CableTo(root), Kind::CableFrom(1 - root)])
+                && !self.has(port, &[Kind::CableFrom(root), Kind::CableTo(1 - root)])
+        })
+    }
+}
+
+fn traffic_passes(world: &mut World, vlan: usize) -> Verdict {
+    let is_joined = world.switches_have_a_path();
+    let across = world.loss(vlan, SERVERS).filter(|_| is_joined);
+    let [one, other] = SERVERS.map(|servers| world.loss(vlan, [servers, COMPUTE]));
+    // A VLAN has one forwarder, which may reach only one half of a split network.
+    let overlay = if is_joined { one.or(other) } else { one.and(other) };
+    let lost = across.or_else(|| overlay.filter(|_| world.overlay_has_a_path()));
+    lost.map_or(Ok(()), |sent| Err(format!("unreachable: {sent}")))
+}
+
+fn status_is_true(world: &mut World, vlan: usize) -> Verdict {
+    let reached = SERVERS.iter().filter(|at| world.loss(vlan, [**at, COMPUTE]).is_none()).count();
+    let attached = (0..2).filter(|at| (0..2).any(|host| world.is_plugged(*at, host))).count();
+    let is_whole = world.hosts.iter().all(|host| host.faults.is_empty());
+    for host in
+        (0..HOSTS).filter(|host| world.has_quorum(*host) && !world.has(*host, &[Kind::Pause]))
+    {
+        let Some(process) = &world.hosts[host].process else { continue };
+        let coverage = &process.status.coverage;
+        let verdict = coverage.verdicts.iter().find(|one| one.vids.contains(site::vids()[vlan]));
+        let is_true = verdict.is_some_and(|verdict| match verdict.state {
+            VlanState::Redundant => reached >= attached.max(1),
+            VlanState::NoBackup => {
+                reached > 0 && !(is_whole && world.plan.arbitration == Arbitration::Majority)
+            }
+            VlanState::Unknown => !is_whole,
+            VlanState::Down => reached < 2,
+            VlanState::Duplicated => false,
+        });
+        if !is_true {
+            let said = coverage.summary();
+            return Err(format!(
+                "untrue: VLAN {vlan} reaches {reached} switches, and h{host} says \"{said}\""
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn no_frame_loops_or_arrives_twice(world: &World) -> Verdict {
+    no_two_hosts_forward_one_vlan(world)?;
+    // A cable that returns without a change of carrier joins two forwarding ports until the next hello.
+    let silent = || {
+        world
+            .plan
+            .faults
+            .iter()
+            .filter(|one| matches!(one.kind, Kind::CableFrom(_) | Kind::CableTo(_)))
+    };
+    for sent @ Sent { at, copies, .. } in &world.ledger.0 {
+        let is_rejoined = || {
+            silent()
+                .filter_map(|one| one.end)
+                .any(|end| (end - MS..end + HELLO + 30 * MS).contains(at))
+        };
+        match copies.iter().max().unwrap() {
+            0 | 1 => {}
+            _ if is_rejoined() => {}
+            // RSTP opens a port so fast that a frame under way may take both the old path and the new.
+            2 if world.switches.openings.iter().any(|opened| opened.abs_diff(*at) < MS) => {}
+            2 => return Err(format!("duplicate: {}", describe(sent))),
+            _ => return Err(format!("loop: {}", describe(sent))),
+        }
+    }
+    Ok(())
+}
+
+/// Checks traffic throughout `period`, and status once it has had its time. Then the silent end hosts speak once.
+fn check_period(world: &mut World, period: std::ops::Range<u64>, status_from: u64) -> Verdict {
+    for at in period.step_by(250_000_000) {
+        world.run_until(at);
+        no_frame_loops_or_arrives_twice(world)?;
+        for vlan in 0..2 {
+            if !world.tree_is_misled(vlan) && !world.open_trunk_is_mute(vlan) {
+                traffic_passes(world, vlan)?;
+                if world.now >= status_from {
+                    status_is_true(world, vlan)?;
+                }
+            }
+        }
+    }
+    for mac in LOCATIONS.into_iter().flat_map(traffic::vms) {
+        (0..2).for_each(|vlan| world.speak(vlan, mac, BROADCAST));
+    }
+    Ok(())
+}
+
+fn check(class: Class) {
+    run_seeds(class, 2, |world, _| {
+        let (first, limit) = (world.plan.faults[0], world.plan.tree_limit());
+        let before = |change| change - 100 * MS;
+        check_period(world, before(first.begin)..first.begin, u64::MAX)?;
+        let mut settled = world.plan.last_change() + limit;
+        if matches!(class, Class::Ring | Class::Span) {
+            check_period(
+                world,
+                first.begin + limit..before(first.end.unwrap()),
+                first.begin + STATUS_LAG,
+            )?;
+        } else {
+            settled += limit;
+        }
+        check_period(world, settled..settled + 3 * HELLO, settled + 2 * HELLO)
+    });
+}
+
+#[test]
+fn r4_tree_through_each_gateway_survives_any_fault() {
+    check(Class::Ring);
+}
+
+#[test]
+fn r4_tree_through_each_gateway_survives_three_faults() {
+    check(Class::RingThree);
+}
+
+#[test]
+fn r4_tree_through_a_pseudowire_survives_any_fault() {
+    check(Class::Span);
+}
+
+#[test]
+fn r4_tree_through_a_pseudowire_survives_three_faults() {
+    check(Class::SpanThree);
+}

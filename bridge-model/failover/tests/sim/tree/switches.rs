@@ -1,0 +1,124 @@
+//! The switches' trees and MAC tables.
+
+use std::collections::BTreeMap;
+
+use super::protocol::{Instance, PORTS, State, Version};
+use super::{Event, Payload, SERVERS};
+use crate::site;
+use crate::support::MS;
+use crate::world::{SimEvent, World};
+
+/// The edge port of the servers, which always forwards.
+pub(super) const EDGE: usize = PORTS;
+/// The frames that the switches forward in a tick. It bounds the work of a storm.
+const CAPACITY: u32 = 1000;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Setup {
+    pub(super) version: Version,
+    /// The root of the first tree.
+    pub(super) root: usize,
+    /// The second VLAN has a tree of its own, with the other switch as its root.
+    pub(super) is_per_vlan: bool,
+    pub(super) costs: [u32; PORTS],
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Switches {
+    /// Each tree, on either switch.
+    trees: Vec<[Instance; 2]>,
+    /// The port of each switch, VLAN and MAC. Entries never age.
+    macs: BTreeMap<(usize, usize, u8), usize>,
+    /// The times at which a port has begun to forward.
+    pub(super) openings: Vec<u64>,
+    load: u32,
+    shown: BTreeMap<(usize, usize), [State; PORTS]>,
+}
+
+impl Switches {
+    pub(crate) fn new(Setup { version, root, is_per_vlan, costs }: Setup) -> Self {
+        let tree =
+            |tree| [0, 1].map(|at| Instance::new(version, 1 + (at ^ root ^ tree) as u64, costs));
+        Self { trees: (0..=usize::from(is_per_vlan)).map(tree).collect(), ..Self::default() }
+    }
+
+    pub(super) fn state(&self, switch: usize, port: usize, vlan: usize) -> State {
+        let ports = &self.trees[vlan % self.trees.len()][switch].ports;
+        ports.get(port).map_or(State::Forwarding, |port| port.state)
+    }
+}
+
+impl World {
+    pub(super) fn setup(&self) -> Setup {
+        self.plan.tree.unwrap()
+    }
+
+    pub(super) fn tick_switches(&mut self) {
+        self.switches.load = 0;
+        for tree in 0..self.switches.trees.len() {
+            (0..2).for_each(|switch| self.step(switch, tree));
+        }
+        self.soon(5 * MS, 25 * MS, SimEvent::Tree(Event::Tick));
+    }
+
+    fn step(&mut self, switch: usize, tree: usize) {
+        let carrier = std::array::from_fn(|port| self.has_carrier(switch, port));
+        let Switches { trees, macs, openings, shown, .. } = &mut self.switches;
+        let (count, instance) = (trees.len(), &mut trees[tree][switch]);
+        let bpdus = instance.step(self.now, carrier);
+        for (at, port) in instance.ports.iter_mut().enumerate() {
+            if std::mem::take(&mut port.must_flush) {
+                macs.retain(|(of, vlan, _), port| (*of, vlan % count, *port) != (switch, tree, at));
+            }
+        }
+        let states = instance.ports.map(|port| port.state);
+        let before = shown.insert((switch, tree), states).unwrap_or_default();
+        if before != states {
+            let opens =
+                (0..PORTS).any(|at| states[at] == State::Forwarding && before[at] != states[at]);
+            openings.extend(opens.then_some(self.now));
+            let ports = instance.ports.map(|port| (port.role, port.state));
+            self.note(format!("switch {switch}, tree {tree}: {ports:?}"));
+        }
+        for (port, bpdu) in bpdus.into_iter().enumerate() {
+            if let Some(bpdu) = bpdu {
+                self.leave_switch(switch, port, Payload::Bpdu(tree, bpdu));
+            }
+        }
+    }
+
+    pub(super) fn reach_switch(&mut self, switch: usize, from: usize, payload: &Payload) {
+        let (vlan, frame) = match *payload {
+            Payload::Bpdu(tree, bpdu) => {
+                self.switches.trees[tree][switch].receive(self.now, from, bpdu);
+                return self.step(switch, tree);
+            }
+            Payload::Data(frame) => (frame.vlan, Some(frame)),
+            Payload::Probe(probe) => (site::vlan(probe.vid), None),
+            Payload::Claim(vlan, _) => (vlan, None),
+        };
+        let state = self.switches.state(switch, from, vlan);
+        let Switches { macs, load, .. } = &mut self.switches;
+        if let Some(frame) = frame.filter(|_| state != State::Discarding) {
+            macs.insert((switch, vlan, frame.source), from);
+        }
+        *load += 1;
+        if state != State::Forwarding
+            || frame.is_some_and(|one| *load > CAPACITY || self.ledger.is_looping(one))
+        {
+            return;
+        }
+        let known = frame.and_then(|frame| macs.get(&(switch, vlan, frame.destination)).copied());
+        for port in
+            (0..=EDGE).filter(|port| *port != from && known.is_none_or(|known| known == *port))
+        {
+            match (port, frame) {
+                (EDGE, Some(frame)) => self.ledger.arrive(SERVERS[switch], frame),
+                (..EDGE, _) if self.switches.state(switch, port, vlan) == State::Forwarding => {
+                    self.leave_switch(switch, port, payload.clone());
+                }
+                _ => {}
+            }
+        }
+    }
+}
