@@ -11,7 +11,7 @@ import shutil
 import signal
 import sys
 
-from . import demo_cluster, demo_redundancy, netns, timers
+from . import demo_cluster, demo_redundancy, demo_switches, netns, timers
 from .demo_report import DemoReport
 from .expectations import is_empty
 from .gateway import describe_mac
@@ -380,12 +380,16 @@ def _redundancy(report, keep, patient):
     if not os.access(os.environ["SLUICE_WITNESS"], os.X_OK):
         report.skip("a gateway is killed under traffic", "SLUICE_WITNESS names no program")
         return
-    with demo_redundancy.network(report, patient) as pair:
+    _act(report, keep, "redundancy", demo_redundancy.network(report, patient), demo_redundancy.play)
+
+
+def _act(report, keep, name, pair, act):
+    with pair:
         try:
-            demo_redundancy.play(report, pair)
+            act(report, pair)
         finally:
             if keep or report.failed or isinstance(sys.exc_info()[1], Exception):
-                _keep_captures(pair.lab, "redundancy")
+                _keep_captures(pair.lab, name)
 
 
 def play(report, keep, patient=False):
@@ -412,6 +416,7 @@ def play(report, keep, patient=False):
                     _keep_captures(lab)
             with report.summarised():
                 _removal(report, network)
+        _act(report, keep, "switches", demo_switches.network(report), demo_switches.play)
     except LabError as error:
         report.check("the demo runs to its end", False, error)
     code = report.close()

@@ -52,7 +52,8 @@ class Rstp(Rapid):
     AGE_SECONDS = 6  # three hello times
 
     def rank(self, priority: int) -> None:
-        ports = [word for port in self._ports for word in ("--", "set", "port", port, f"other_config:rstp-path-cost={_COSTS[port]}")]
+        ports = [word for port in self._ports
+                 for word in ("--", "set", "port", port, f"other_config:rstp-path-cost={_COSTS[port]}")]
         self.vsctl("set", "bridge", "phy", f"other_config:rstp-priority={priority}", *ports,
                    "--", "set", "port", _STATION, "other_config:rstp-port-admin-edge=true")
 
@@ -80,7 +81,8 @@ class RingRack(Rack):
     def switch(self) -> None:
         self.lab.veth((self.stations, EAST), (self.spaces[EAST], _STATION))
         self.lab.veth(*self.ends(WEST, DIRECT))
-        self.switches = {name: self.protocol(self.lab, name, space, _STATION, self.ports(name)) for name, space in self.spaces.items()}
+        self.switches = {name: self.protocol(self.lab, name, space, _STATION, self.ports(name))
+                         for name, space in self.spaces.items()}
         for name, switch in self.switches.items():
             switch.rank(_PRIORITIES[name])
 
@@ -188,6 +190,8 @@ class SpanRack(RingRack):
     def gateway_bridge(self) -> dict[str, object]:
         return super().gateway_bridge() | {"pseudowire": True}
 
+    def pseudowire_problem(self) -> str | None:
+        return next((f"{name}: {message}" for name in GATEWAYS for message in self.messages(name, "PSEUDOWIRE_DOWN")), None)
+
     def obstacle(self) -> str | None:
-        apart = (f"{name}: {message}" for name in GATEWAYS for message in self.messages(name, "PSEUDOWIRE_DOWN"))
-        return super().obstacle() or next(apart, None)
+        return super().obstacle() or self.pseudowire_problem()
