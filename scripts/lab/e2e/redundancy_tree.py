@@ -1,11 +1,12 @@
-"""Overlay traffic follows the spanning tree of Open vSwitch. `two_switches_faults` has the whole list of faults."""
+"""Overlay traffic follows the spanning tree. `two_switches_faults` has the whole list of faults."""
 
 from operator import methodcaller
 
+from ..netns import run as execute
 from ..parts import Part, Tier, Weight
 from ..report import Report
 from .rack import sibling
-from .two_switches import WEST, RingRack, Rstp, SpanRack
+from .two_switches import WEST, RingRack, Rstp, SpanRack, Stp
 from .two_switches_faults import DIRECT_CUT, Fault, inject
 
 PART = Part(weight=Weight.HEAVY, tier=Tier.CI)
@@ -13,7 +14,9 @@ PART = Part(weight=Weight.HEAVY, tier=Tier.CI)
 
 def run(report: Report) -> None:
     report.title("VLANs leave a gateway whose only trunk is blocked")
-    with RingRack(report, Rstp) as rack:
+    with RingRack(report, Stp) as rack:
+        # The blocked port must not open by itself before a busy machine has moved the VLANs.
+        execute("ip", "-n", rack.spaces[WEST], "link", "set", "phy", "type", "bridge", "max_age", 4000)
         rack.form()
         name = rack.forwarders()["red"]
         inject(rack, Fault(f"the open trunk of {name} is pulled", methodcaller("pull", (WEST, name))))

@@ -62,6 +62,7 @@ class RingRack(Rack):
     """Each gateway is a cable between the switches."""
 
     NAME = "two trunks on each gateway"
+    PER_SECOND = 16
 
     def __init__(self, report: Report, protocol: type[Stp | Rstp]) -> None:
         self.protocol = protocol
@@ -91,8 +92,7 @@ class RingRack(Rack):
 
     def physical(self) -> dict[str, object]:
         return {"gatewayBridges": [self.gateway_bridge()],
-                "trunks": [{"name": f"{switch}-{name}", "gatewayBridge": "gw", "host": name, "interface": switch,
-                            "allowed": "1-4094", "native": 1, "nativeEgress": "untagged"}
+                "trunks": [{"name": f"{switch}-{name}", "gatewayBridge": "gw", "host": name, "interface": switch}
                            for name in GATEWAYS for switch in self.trunks(name)]}
 
     def delete_trunk(self, name: str, through: str) -> None:
