@@ -502,7 +502,7 @@ conditions! {
         details: "The message says how many links are in use, and gives the partner's system ID, priority and key as the switch shows them.";
     LagPartnerSlow = "LAG_PARTNER_SLOW", Info,
         meaning: "The LACP partner of a LAG uses the long time-out, whatever the LAG's own `rate` is.",
-        effect: "None yet. If a gateway hangs with carrier, or its frames stop reaching the switch, the switch sends into that link for 90 s instead of 3 s.",
+        effect: "None yet. If a gateway hangs with carrier, the switch sends into its links for 90 s instead of 3 s. So does a passive switch that stops hearing a link.",
         remedy: "Set the short time-out on the switch: `lacp rate fast` on its ports, or `lacp-time=fast` on Open vSwitch.";
     LagWithoutLacp = "LAG_WITHOUT_LACP", Info,
         meaning: "A LAG is up without an LACP partner: it is static, or has fallen back to one link.",

@@ -1,4 +1,4 @@
-//! Bounces the link of a trunk's LAG member that has fallen silent, if the switch would take 90 s to notice
+//! Bounces the link of a LAG member that has failed with carrier, if the switch would take 90 s to notice
 //! (redundancy rule 3).
 
 use std::collections::BTreeSet;
@@ -19,9 +19,8 @@ impl SilentLagMembers {
         let (now, site, interfaces) = (shared.now(), shared.site(), shared.interfaces.all());
         // The partner of a LAG with fallback is expected to fall silent.
         let can_move = |name: &Name| {
-            let trunks = site.topology.trunks.values();
-            let mut lags = trunks.filter_map(|trunk| site.topology.lag_of_trunk(trunk));
-            lags.any(|lag| lag.name == *name && lag.members.len() > 1 && !lag.lacp.fallback)
+            let lag = site.topology.lags.get(name);
+            lag.is_some_and(|lag| lag.members.len() > 1 && !lag.lacp.fallback)
         };
         let mut silent = BTreeSet::new();
         for (name, lag) in &shared.protocols.get().lags {
@@ -29,7 +28,7 @@ impl SilentLagMembers {
             silent.extend(members.map(|member| member.interface));
         }
         for id in silent.difference(&self.known) {
-            self.bounces.begin(&interfaces, *id, now, "its LACP partner has fallen silent");
+            self.bounces.begin(&interfaces, *id, now, "LACPDUs do not pass both ways");
         }
         self.known = silent;
         self.bounces.end_due(&interfaces, now);

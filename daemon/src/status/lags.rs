@@ -1,7 +1,9 @@
 //! Conditions of LAGs and their unused members.
 
+use std::collections::BTreeSet;
+
 use bridge_model::lacp::Mode;
-use bridge_model::topology::{Kind, ObjectRef};
+use bridge_model::topology::{Kind, Lag, ObjectRef};
 use bridge_model::types::Name;
 use protocols::lacp::{GroupView, Hold, MemberView, WhyNot};
 
@@ -21,7 +23,12 @@ pub(super) struct LeftOut {
 }
 
 /// Adds, for each LAG, conditions for its LACP partner or the lack of one, and for its unused members.
-pub(super) fn conditions(shared: &Shared, site: &SiteView, list: &mut Vec<Condition>) {
+pub(super) fn conditions(
+    shared: &Shared,
+    site: &SiteView,
+    dead: &BTreeSet<&Name>,
+    list: &mut Vec<Condition>,
+) {
     for (name, view) in &shared.protocols.get().lags {
         let object = ObjectRef::new(Kind::Lag, name).to_string();
         // With no link in use, the condition of the trunk or underlay link reports that it is down.
@@ -32,11 +39,14 @@ pub(super) fn conditions(shared: &Shared, site: &SiteView, list: &mut Vec<Condit
             let message = format!("{used} of {all} links{whose} are in use, to {partner}");
             list.push(Condition::new(Reason::LagPartner, object.clone(), message));
         }
-        if site.topology.lags.get(name).is_some_and(|lag| lag.members.len() > 1)
+        if let Some(lag) = site.topology.lags.get(name).filter(|lag| lag.members.len() > 1)
             && view.members.iter().any(MemberView::has_slow_partner)
         {
-            let message = "the switch uses the long LACP time-out: a link that fails with carrier can lose frames for 90 s";
-            list.push(Condition::new(Reason::LagPartnerSlow, object.clone(), message.to_owned()));
+            list.push(Condition::new(
+                Reason::LagPartnerSlow,
+                object.clone(),
+                slow_partner(lag, dead),
+            ));
         }
         if let Some(message) = without_lacp(view, site) {
             list.push(Condition::new(Reason::LagWithoutLacp, object.clone(), message));
@@ -53,6 +63,15 @@ pub(super) fn conditions(shared: &Shared, site: &SiteView, list: &mut Vec<Condit
             list.push(Condition { remedy, ..condition });
         }
     }
+}
+
+/// The message of `LAG_PARTNER_SLOW`. Nothing shows whether the links of a `dead` host have kept their carrier.
+fn slow_partner(lag: &Lag, dead: &BTreeSet<&Name>) -> String {
+    let risk = lag.hosts().into_iter().find(|host| dead.contains(host)).map_or_else(
+        || "a host that hangs with carrier loses frames for 90 s".to_owned(),
+        |host| format!("if {host} hangs with carrier, its flows are lost for 90 s, or until its switch ports are shut"),
+    );
+    format!("the switch uses the long LACP time-out: {risk}")
 }
 
 /// The message of `LINK_DOWN` for a trunk or underlay link on `lag`.

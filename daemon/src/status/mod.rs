@@ -100,7 +100,7 @@ fn collect(shared: &Shared, site: &SiteView, now: Duration, scope: Scope) -> Vec
         overlay::conditions(shared, site, &dead, now, &mut list);
     }
     groups::conditions(site, &observed, now, &mut list);
-    lags::conditions(shared, site, &mut list);
+    lags::conditions(shared, site, &dead, &mut list);
     list.extend(counters_exhausted(&site.slots));
     drops(site, &observed, scope, &mut list);
     bpdus_on_access(site, &observed, now, &mut list);

@@ -19,7 +19,7 @@ const MARKERS: usize = 5;
 const HEARD_FOR: Duration = Duration::from_secs(90);
 
 /// How long a port keeps collecting frames after its partner has learned that the port is out of sync.
-const LINGER: Duration = Duration::from_millis(500);
+pub const LINGER: Duration = Duration::from_millis(500);
 
 /// A port of the LAG.
 #[derive(Clone, Debug)]
@@ -100,8 +100,9 @@ impl Member {
     pub(super) fn actor(&self) -> Participant {
         let mut state = self.identity.state.with(self.mux.state.bits());
         let of = |is_set: bool, bit: State| if is_set { bit } else { State(0) };
+        let is_active = (self.mode == Mode::Active) != self.receiver.echo.is_inverted;
         state = state
-            .with(of(self.mode == Mode::Active, State::ACTIVITY))
+            .with(of(is_active, State::ACTIVITY))
             .with(of(self.rate == Rate::Fast, State::TIMEOUT))
             .with(of(self.receiver.state == ReceiveState::Expired, State::EXPIRED))
             .with(of(self.receiver.state == ReceiveState::Defaulted, State::DEFAULTED));
@@ -139,11 +140,12 @@ impl Member {
             self.own_heard = Some(now + HEARD_FOR);
             return false;
         }
-        (self.own_heard, self.needs_bounce) = (None, false);
-        let actor = self.actor();
+        self.own_heard = None;
+        let (actor, was_heard) = (self.actor(), !self.receiver.echo.is_lost());
         if self.receiver.record(now, pdu, &actor, self.rate) == Identity::Other {
             self.detach(now);
         }
+        self.needs_bounce = self.receiver.echo.is_lost() && (was_heard || self.needs_bounce);
         if is_mistaken(pdu, &self.actor()) {
             self.transmitter.is_needed = true;
         }

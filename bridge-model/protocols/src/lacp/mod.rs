@@ -14,12 +14,14 @@
 //! that include the host's number ([`bridge_model::lacp::port_number`]). A host never changes that
 //! identity. It leaves by [`Event::HoldHost`], which clears only the Sync bit.
 //!
-//! Four things differ from the standard:
+//! Five things differ from the standard:
 //!
 //! * A port whose partner has timed out clears Sync at once, because partners go by that bit alone
 //!   and would keep sending.
 //! * A port does not start to distribute while its partner signals Expired. Open vSwitch signals
 //!   Sync and Collecting in that state, but drops our frames.
+//! * A port alternates its Activity bit towards an active partner with the long timeout, and stops
+//!   distributing if the partner's echo does not follow.
 //! * A port without a partner carries nothing, unless it may fall back.
 //! * Ports join without the aggregate wait once every port whose link is up has heard the same
 //!   partner.
@@ -39,6 +41,7 @@ use bridge_model::types::InterfaceId;
 use wire::ethernet::Header;
 use wire::lacpdu::{self, SlowError, SlowPdu};
 
+mod echo;
 mod member;
 mod mux;
 mod receive;
@@ -46,6 +49,7 @@ mod select;
 mod timers;
 mod view;
 
+pub use member::LINGER;
 pub use mux::MuxState;
 pub use receive::ReceiveState;
 pub use view::{ChurnView, Counters, Data, GroupView, Hold, MemberView, Partner, WhyNot};

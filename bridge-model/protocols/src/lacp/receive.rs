@@ -16,10 +16,11 @@ use std::time::Duration;
 use bridge_model::lacp::Rate;
 use wire::lacpdu::{Lacpdu, Participant, State};
 
+use super::echo::Echo;
 use super::{EXPIRED_AFTER, FAST_PERIOD, SLOW_PERIOD};
 
 /// The number of PDUs that may be missed in a row, unless the partner requests more.
-const RETRIES: u8 = 3;
+pub(super) const RETRIES: u8 = 3;
 /// Maximum retry count that a partner can request; enough for it to restart.
 const MOST_RETRIES: u8 = 10;
 
@@ -91,21 +92,24 @@ pub(super) struct Receiver {
     pub(super) is_matched: bool,
     /// The partner's last PDU showed this port as in sync.
     pub(super) believes_in_sync: bool,
-    /// The partner's last PDU signalled Sync together with Expired while this port was not distributing. An expired
-    /// partner has not heard us, and drops our frames whatever its other bits say.
+    /// The partner signals Sync although it does not hear us: its echo is stale, or it signals Expired while this port
+    /// is not distributing. It drops our frames whatever its other bits say.
     pub(super) has_stale_sync: bool,
+    /// Outlasts a loss of carrier, which the partner may not have noticed.
+    pub(super) echo: Echo,
     /// When the partner times out.
     pub(super) deadline: Option<Duration>,
 }
 
 impl Receiver {
-    pub(super) const fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self {
             state: ReceiveState::PortDisabled,
             partner: DEFAULT_PARTNER,
             is_matched: false,
             believes_in_sync: false,
             has_stale_sync: false,
+            echo: Echo::default(),
             deadline: None,
         }
     }
@@ -137,6 +141,7 @@ impl Receiver {
 
     /// Handles the expiry of `deadline`.
     pub(super) fn handle_timeout(&mut self, now: Duration) {
+        self.echo = Echo::default();
         match self.state.after(ReceiveEvent::Silence) {
             ReceiveState::Expired => self.expire(now),
             state => {
@@ -173,9 +178,9 @@ impl Receiver {
                 && aggregation(pdu.partner.state) == aggregation(actor.state);
         self.believes_in_sync = pdu.partner.state.has(State::SYNC);
         let is_distributing = is_same && actor.state.has(State::DISTRIBUTING);
-        self.has_stale_sync = self.is_matched
-            && !is_distributing
-            && pdu.actor.state.has(State::SYNC.with(State::EXPIRED));
+        let is_expired = !is_distributing && pdu.actor.state.has(State::SYNC.with(State::EXPIRED));
+        self.echo.record(now, pdu, actor, rate);
+        self.has_stale_sync = self.is_matched && (is_expired || self.echo.is_lost());
         self.partner = pdu.actor;
         // Our next PDU echoes the cleared bit, which makes the partner reply at once (`update_NTT`). A change of its
         // Expired bit alone would not be sent before its next periodic PDU.

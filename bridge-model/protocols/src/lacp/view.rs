@@ -183,8 +183,8 @@ pub struct MemberView {
     pub partner: Option<Participant>,
     /// The LAG is static, and the other end has sent an LACPDU lately.
     pub hears_unwanted_lacp: bool,
-    /// The partner fell silent while it was distributing, and has the long timeout. If it does not hear this port
-    /// either, it sends into the link for 90 s, unless the link loses carrier.
+    /// The link has failed in either direction while a partner with the long timeout was using it. That partner sends
+    /// into the link for 90 s, unless the link loses carrier.
     pub needs_bounce: bool,
     /// The churn state of this port (the actor).
     pub actor_churn: ChurnView,

@@ -459,3 +459,49 @@ fn silent_link_is_bounced_once_and_only_for_a_partner_with_the_long_timeout() {
         assert!(!bench.node.member(0).needs_bounce);
     }
 }
+
+/// A partner that hears nothing from now on, and so goes on echoing the port's present state.
+fn deaf(bench: &Bench) -> Partner {
+    Partner { about: Some(bench.node.member(0).actor.state.0), ..P() }
+}
+
+#[test]
+fn link_that_fails_towards_a_slow_partner_is_left_and_bounced_once_until_it_is_heard() {
+    for healthy in [100, 101] {
+        let mut bench = working(1);
+        let state = |bench: &Bench| (bench.node.data(0), bench.node.member(0).needs_bounce);
+        bench.receive_for(healthy, &[0], P(), 0x3d);
+        let deaf = deaf(&bench);
+        bench.receive_for(3, &[0], deaf, 0x3d);
+        assert_eq!(state(&bench), (Data::Open, false));
+        bench.receive_for(1, &[0], deaf, 0x3d);
+        assert_eq!(state(&bench), (Data::Collecting, true));
+        bench.link(0, Link::Down);
+        bench.link(0, Link::Up);
+        bench.receive_for(10, &[0], deaf, 0x3d);
+        assert_eq!(state(&bench), (Data::Collecting, false), "the switch has missed the bounce");
+        assert_eq!(bench.node.why_not(0), Some(WhyNot::NotMatched));
+        bench.receive(0, P(), 0x3d);
+        assert_eq!(state(&bench), (Data::Open, false));
+    }
+}
+
+#[test]
+fn stale_echo_proves_nothing_in_a_burst_or_from_a_partner_that_never_follows() {
+    let mut bench = working(1);
+    bench.receive_for(10, &[0], deaf(&bench), 0x3d);
+    assert_eq!(bench.node.open(), [0]);
+    bench.receive_for(3, &[0], P(), 0x3d);
+    let queued = deaf(&bench);
+    (0..10).for_each(|_| bench.receive(0, queued, 0x3d));
+    assert_eq!(bench.node.open(), [0]);
+}
+
+#[test]
+fn port_stays_active_towards_a_fast_or_passive_partner() {
+    for state in [0x3f, 0x3c] {
+        let mut bench = working(1);
+        bench.receive_for(10, &[0], P(), state);
+        assert!(bench.node.pdus(0).iter().all(|(_, pdu)| pdu.actor.state.has(State::ACTIVITY)));
+    }
+}
