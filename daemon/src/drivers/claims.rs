@@ -10,7 +10,7 @@ use std::time::Duration;
 use bridge_model::key::ClusterKey;
 use cluster::inbox::Inbox;
 use failover::claims::{self, Claim, Destination, Received, Source};
-use failover::gateway::{Action, Event};
+use failover::gateway::{Action, Event, Gateway};
 use parking_lot::Mutex;
 
 use super::failover::LeaseKeeper;
@@ -117,8 +117,8 @@ fn run(shared: &Shared, keeper: &LeaseKeeper, send_frames: impl Fn(Vec<Outgoing>
             send_frames(frames);
         }
         std::thread::sleep(PAUSE);
-        match keeper.with_gateway(|gateway| gateway.claims().due()) {
-            Some(due) => std::thread::park_timeout(due.saturating_sub(keeper.now())),
+        match keeper.with_gateway(Gateway::claims_due_in) {
+            Some(wait) => std::thread::park_timeout(wait),
             None => std::thread::park(),
         }
     }

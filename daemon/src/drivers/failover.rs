@@ -118,7 +118,7 @@ impl LeaseKeeper {
 
     /// Whether the takeover thread has work.
     pub fn is_failing_over(&self) -> bool {
-        self.with_gateway(|gateway| gateway.is_failing_over(self.now()))
+        self.with_gateway(Gateway::is_failing_over)
     }
 
     /// Passes an event to the gateway. Returns the actions that the calling thread must execute.
@@ -158,17 +158,17 @@ impl LeaseKeeper {
 
     /// Runs `read` on the locked gateway. It must return quickly.
     pub fn with_gateway<T>(&self, read: impl FnOnce(&Gateway) -> T) -> T {
-        read(&self.gateway.lock())
+        read(self.gateway.lock().at(self.now()))
     }
 
     /// The VIDs that this host may forward at this instant.
     pub fn leased(&self) -> Vids {
-        self.with_gateway(|gateway| gateway.leased(self.now()))
+        self.with_gateway(Gateway::leased)
     }
 
     /// Returns, by host, the VIDs that other gateways claim to forward.
     pub fn peer_claims(&self) -> BTreeMap<Name, Vids> {
-        self.with_gateway(|gateway| gateway.peer_claims(self.now()))
+        self.with_gateway(Gateway::peer_claims)
     }
 
     /// Whether the workers' forwarding deadline in `slot` has not yet expired.
@@ -265,7 +265,7 @@ impl LeaseKeeper {
     }
 
     /// The time of the workers' clock.
-    pub fn now(&self) -> Duration {
+    fn now(&self) -> Duration {
         duration(rte_rs::ticks(), self.ticks_per_second)
     }
 

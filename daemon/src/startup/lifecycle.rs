@@ -136,7 +136,7 @@ async fn drain(leases: &LeaseKeeper) {
         tokio::time::sleep(failover::Timing::REVIEW).await;
     }
     leases.handle(Event::Set(Setting::Leaving));
-    while !leases.with_gateway(|gateway| gateway.claims().has_left(leases.now())) {
+    while !leases.with_gateway(failover::gateway::Gateway::has_left) {
         tokio::time::sleep(failover::Timing::REVIEW).await;
     }
 }

@@ -28,24 +28,13 @@ type Services = BTreeMap<(Name, Name), Service>;
 
 impl Service {
     /// Returns the services of the hosts that share a LAG with `here`, by host and gateway bridge.
-    pub fn of_siblings(
-        now: Duration,
-        gateway: &Gateway,
-        topology: &Topology,
-        here: &Name,
-    ) -> Services {
+    pub fn of_siblings(gateway: &Gateway, topology: &Topology, here: &Name) -> Services {
         let mut services = Services::new();
         for trunk in topology.trunks.values() {
             let hosts = topology.lag_of_trunk(trunk).map(Lag::hosts).unwrap_or_default();
             for &host in hosts.iter().filter(|host| **host != here && hosts.contains(&here)) {
-                let is_heard = || {
-                    gateway
-                        .claims()
-                        .of_siblings(now)
-                        .any(|one| one.host == *host && !one.flags.is_leaving)
-                };
                 let service = match gateway.cover(host, &trunk.gateway_bridge) {
-                    Cover::None if is_heard() => Self::Leaving,
+                    Cover::None if gateway.is_present(host) => Self::Leaving,
                     Cover::None => Self::Gone,
                     Cover::Possible | Cover::Assigned => Self::Serving,
                 };

@@ -364,7 +364,7 @@ impl Claims {
     }
 
     /// Returns, by host, the VIDs that live gateways of this site announce as forwarded.
-    pub fn forwarded_by_peers(&self, now: Duration) -> BTreeMap<Name, Vids> {
+    pub(crate) fn forwarded_by_peers(&self, now: Duration) -> BTreeMap<Name, Vids> {
         let mut forwarded: BTreeMap<Name, Vids> = BTreeMap::new();
         for (name, segment) in &self.segments {
             let runs = segment.layout.siblings.keys().flat_map(|host| segment.runs_of(host));
@@ -384,7 +384,7 @@ impl Claims {
     }
 
     /// Whether this host may exit: its siblings have confirmed its departure, or the hold time has passed.
-    pub fn has_left(&self, now: Duration) -> bool {
+    pub(crate) fn has_left(&self, now: Duration) -> bool {
         let is_confirmed = |segment: &Segment| {
             let left_at = segment.transmitter.left_at();
             let members =

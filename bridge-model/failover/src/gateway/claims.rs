@@ -17,8 +17,23 @@ impl Gateway {
     }
 
     /// Returns, by host, the VIDs that other gateways announce as forwarded.
-    pub fn peer_claims(&self, now: Duration) -> BTreeMap<Name, Vids> {
-        self.claims.forwarded_by_peers(now)
+    pub fn peer_claims(&self) -> BTreeMap<Name, Vids> {
+        self.claims.forwarded_by_peers(self.now)
+    }
+
+    /// Whether a sibling's claims arrive, and do not announce its departure.
+    pub(crate) fn is_present(&self, host: &Name) -> bool {
+        self.claims.of_siblings(self.now).any(|one| one.host == *host && !one.flags.is_leaving)
+    }
+
+    /// Whether the siblings know of this host's departure, or have had their time to learn of it.
+    pub fn has_left(&self) -> bool {
+        self.claims.has_left(self.now)
+    }
+
+    /// The time until the claims are to be polled; `None` if only an event can make that necessary.
+    pub fn claims_due_in(&self) -> Option<Duration> {
+        self.claims.due().map(|due| due.saturating_sub(self.now))
     }
 
     pub(super) fn poll_claims(&mut self, now: Duration, received: &[(Source, Received)]) {
@@ -42,7 +57,7 @@ impl Gateway {
         let members = self.overview.view.iter();
         let heard = members.filter(|(_, view)| view.silence + age < recent && !view.flags.draining);
         Facts {
-            leased: self.standby.has_leases().then(|| self.leased(now)),
+            leased: self.standby.has_leases().then(|| self.leased()),
             has_lease: self.has_arbiters() && self.overview.lease.is_some() && age < recent,
             are_leases_ending: self.static_from.is_some(),
             unusable: self.uplink.unusable.clone(),

@@ -147,6 +147,8 @@ pub enum Action {
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Gateway {
+    /// The time of the last event or reading.
+    now: Duration,
     host: Name,
     is_attached: bool,
     /// The Raft log has reported whether there are assignments.
@@ -209,6 +211,7 @@ impl Gateway {
     /// that](Change::needs_lease).
     pub fn new(now: Duration, run: Run, host @ Host { view, .. }: Host<'_>) -> Self {
         Self {
+            now,
             host: view.host.clone(),
             is_attached: false,
             knows_assignments: false,
@@ -247,8 +250,16 @@ impl Gateway {
         }
     }
 
+    /// Returns the gateway for reading at `now`. Readers take no time of their own, so only the owner of the machine
+    /// needs to know its clock.
+    pub const fn at(&mut self, now: Duration) -> &Self {
+        self.now = now;
+        self
+    }
+
     /// Handles an event and returns the actions to perform.
     pub fn handle(&mut self, now: Duration, event: Event<'_>) -> Vec<Action> {
+        self.now = now;
         match event {
             Event::Attached => {
                 self.is_attached = true;

@@ -87,14 +87,16 @@ impl Gateway {
     }
 
     /// Returns the VIDs that this host may forward now, under the assignment of the newest tables.
-    pub fn leased(&self, now: Duration) -> Vids {
+    pub fn leased(&self) -> Vids {
         let leases = self.standby.leases.as_ref();
-        leases.map(|leases| self.entitled(leases, |deadline| deadline > now)).unwrap_or_default()
+        leases
+            .map(|leases| self.entitled(leases, |deadline| deadline > self.now))
+            .unwrap_or_default()
     }
 
     /// Whether the takeover thread has work, or waits for the workers.
-    pub fn is_failing_over(&self, now: Duration) -> bool {
-        self.standby.is_opening || self.wanted_groups(now) != self.standby.in_force
+    pub fn is_failing_over(&self) -> bool {
+        self.standby.is_opening || self.wanted_groups(self.now) != self.standby.in_force
     }
 
     /// Updates the standby state for tables that are about to be published.

@@ -118,8 +118,7 @@ impl Gateway {
         if self.is_about_to_take_over(now, me, generation) {
             return waited >= timing.takeover_compile();
         }
-        if (self.awaits_takeover() || self.is_failing_over(now))
-            && waited < timing.takeover_compile()
+        if (self.awaits_takeover() || self.is_failing_over()) && waited < timing.takeover_compile()
         {
             return false;
         }

@@ -143,7 +143,7 @@ impl Bench {
     }
 
     fn settle(&mut self) {
-        while self.gateway.is_failing_over(NOW) {
+        while self.gateway.is_failing_over() {
             self.stand_by(true);
         }
     }
@@ -259,7 +259,7 @@ fn case_63_backup_with_lease_and_empty_queues_takes_over_without_compile() {
     assert_eq!(actions[1..], [Action::FailOver(failed_over)]);
     let round = Round { gained: only(20), ..Round::default() };
     assert!(bench.stand_by(true).contains(&Action::Announce(round)));
-    assert!(!bench.gateway.is_failing_over(NOW));
+    assert!(!bench.gateway.is_failing_over());
 }
 
 #[test]

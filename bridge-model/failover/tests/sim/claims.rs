@@ -96,7 +96,7 @@ impl DataPlane {
 
     pub(crate) fn leave(&mut self, io: &mut Io<'_>) {
         self.handle(io, Event::Set(Setting::Leaving));
-        let has_left = self.gateway.claims().has_left(io.own);
+        let has_left = self.gateway.has_left();
         io.soon(1000, 10_000, if has_left { Task::Exit } else { Task::Leave });
     }
 }

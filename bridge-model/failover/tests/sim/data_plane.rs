@@ -176,7 +176,7 @@ impl DataPlane {
             Task::TrunkReport(report) => self.probes.record_report(io.own, *report),
             Task::Replay => {
                 self.is_replay_due = false;
-                let steps = self.relay.tick(io.own, &self.gateway.leased(io.own));
+                let steps = self.relay.tick(io.own, &self.gateway.at(io.own).leased());
                 self.carry(io, steps);
             }
             Task::Stop => self.is_stopping = true,
@@ -458,7 +458,7 @@ impl DataPlane {
     }
 
     fn wake_takeover(&mut self, io: &mut Io<'_>) {
-        if self.gateway.is_failing_over(io.own)
+        if self.gateway.at(io.own).is_failing_over()
             && !std::mem::replace(&mut self.is_takeover_due, true)
         {
             io.soon(50, 400, Task::Takeover);

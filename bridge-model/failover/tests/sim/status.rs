@@ -47,8 +47,7 @@ impl DataPlane {
         let reached = coverage::trunk_hosts(&self.topology)
             .into_iter()
             .filter(|host| !self.view.peers_down.contains(*host));
-        let known =
-            self.gateway.peer_claims(now).into_iter().chain([(self.view.host.clone(), own)]);
+        let known = self.gateway.peer_claims().into_iter().chain([(self.view.host.clone(), own)]);
         let sightings = reached
             .map(|host| (host.clone(), None))
             .chain(known.map(|(host, vids)| (host, Some(vids))))

@@ -8,7 +8,7 @@ use crate::control::Control;
 
 impl Control {
     pub(super) fn follow_mlag_siblings(&mut self) {
-        let (now, site) = (self.failover.keeper.now(), self.shared.site());
+        let (now, site) = (self.shared.now(), self.shared.site());
         let topology = &site.topology;
         if !site.tables.lags.iter().any(|lag| lag.is_shared)
             || !topology.tunnels.values().any(|tunnel| tunnel.sends_to == SendsTo::One)
@@ -16,8 +16,8 @@ impl Control {
             return;
         }
         let FailoverDriver { keeper, common, mlag_siblings, .. } = &mut self.failover;
-        let services = keeper
-            .with_gateway(|gateway| Service::of_siblings(now, gateway, topology, &site.view.host));
+        let services =
+            keeper.with_gateway(|gateway| Service::of_siblings(gateway, topology, &site.view.host));
         let vids = mlag_siblings.follow(now, topology, services);
         for (host, serves) in mlag_siblings.serving() {
             common.announcer.live.underlay().peer(host).set_serves_mlags(serves);

@@ -131,3 +131,14 @@ fn gateway_with_answers_does_not_step_back_for_a_silent_one() {
     assert_eq!(pair.run([Answered; 2], limit()), [false, true]);
     assert_eq!(pair.run([Silent, Answered], limit() + STEP), [true, false]);
 }
+
+#[test]
+fn claim_of_a_silent_sibling_expires_without_any_event() {
+    let Pair { now, benches: [mut bench, _], .. } = Pair::new();
+    let sibling = name("gw-b");
+    for (now, is_live) in [(now, true), (now + Timing::default().claim_hold(), false)] {
+        let gateway = bench.gateway.at(now);
+        assert_eq!(gateway.is_present(&sibling), is_live);
+        assert_eq!(gateway.peer_claims().contains_key(&sibling), is_live);
+    }
+}
