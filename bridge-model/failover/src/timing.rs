@@ -31,10 +31,6 @@ pub struct Timing {
     /// How long arbiters still acknowledge hosts that have not applied a new generation, so that they can compile it: 2
     /// s.
     pub grace: Duration,
-    /// The interval between retransmissions of a new fence to a member that has not acknowledged it: 1 ms.
-    pub repeat_fence: Duration,
-    /// How long the fast retransmissions of a fence last: 50 ms. Regular heartbeats carry the fence afterwards.
-    pub repeat_fence_for: Duration,
     /// The silence after which a member counts as gone, for proposals only: 50 ms.
     pub gone: Duration,
     /// How long a member must be heard without a break before it can become DF or backup: 1 s. It exceeds `gone`;
@@ -61,8 +57,6 @@ impl Timing {
             skew: margin,
             stall: lease / 2,
             grace: Duration::from_secs(2) + slack * 3,
-            repeat_fence: interval / 5,
-            repeat_fence_for: interval * 10,
             gone: lease * 5 / 2,
             steady: Duration::from_secs(1).max(lease * 3),
             lease_timeout: Duration::from_millis(200) + slack * 3,
@@ -77,12 +71,10 @@ impl Timing {
         Self {
             interval: self.interval.min(other.interval),
             stall: self.stall.min(other.stall),
-            repeat_fence: self.repeat_fence.min(other.repeat_fence),
             lease: self.lease.max(other.lease),
             dead_interval: self.dead_interval.max(other.dead_interval),
             skew: self.skew.max(other.skew),
             grace: self.grace.max(other.grace),
-            repeat_fence_for: self.repeat_fence_for.max(other.repeat_fence_for),
             gone: self.gone.max(other.gone),
             steady: self.steady.max(other.steady),
             lease_timeout: self.lease_timeout.max(other.lease_timeout),
@@ -115,16 +107,8 @@ impl Timing {
     pub const DUPLICATE_WINDOW: Duration = ms(200);
     /// Switchover: the interval at which queued frames are compared with the digests.
     pub const REPLAY_INTERVAL: Duration = ms(10);
-    /// How long a stopping host keeps running after it has stopped forwarding.
-    pub const STOP_LINGER: Duration = ms(200);
     /// Maximum delay of the reply to a drain or a drill, because clients time out after 10 s.
     pub const DRAIN_ANSWER: Duration = ms(8000);
-    /// A drain or a drill waits this long for a backup, beyond the time that the backup needs to be steady.
-    pub const BACKUP_READY: Duration = ms(2000);
-    /// Hosts compare the LACP partners of their shared LAGs this often.
-    pub const LAG_REVIEW: Duration = ms(50);
-    /// A stopping host gives its LACP partners this long to stop sending.
-    pub const LAG_LEAVE: Duration = ms(500);
     /// A bounced link has no carrier for this long. A switch may ignore a shorter interruption.
     pub const LINK_BOUNCE: Duration = ms(300);
     /// Link watchdog: the maximum silence, in addition to the slack, of a stopped process or of a worker on a dedicated
@@ -132,8 +116,8 @@ impl Timing {
     pub const WATCHDOG_STOPPED: Duration = ms(15);
     /// Link watchdog: the silence allowed to a process that was not stopped and may only lack CPU time.
     pub const WATCHDOG_SILENT: Duration = ms(500);
-    /// Link watchdog: the silence allowed to a worker that shares its core.
-    pub const WATCHDOG_SHARED_CORE: Duration = ms(1000);
+    /// The silence, in addition to the slack, after which even a worker that shares its core has stalled.
+    pub const WORKER_STALLED: Duration = ms(1000);
     /// Link watchdog: the silence after which transit trunks go down, one STP hello time. Spanning tree itself detects
     /// a failure after three hello times, and reconvergence costs more than a short wait.
     pub const WATCHDOG_TRANSIT: Duration = ms(2000);
@@ -165,8 +149,7 @@ impl Timing {
         ms(1000) + self.slack * 2
     }
 
-    /// Claims: how long a VID may wait for a lease before a gateway adopts it. This exceeds the time needed for a new
-    /// assignment.
+    /// The longest time that a new assignment takes. A drain waits this long for a backup, and the claims for a lease.
     pub fn vacancy(&self) -> Duration {
         self.grace + self.steady
     }
@@ -191,12 +174,6 @@ impl Timing {
         ms(2000) + self.slack
     }
 
-    /// How long hosts must see different LACP partners before one leaves the LAG. A pair of switches that changes its
-    /// identity does not do so on all links at once.
-    pub fn lag_mismatch(&self) -> Duration {
-        ms(1000) + self.slack
-    }
-
     /// How long a drained host stays in shared LAGs after it has handed over.
     pub fn drained_in_lag(&self) -> Duration {
         ms(1000) + self.slack
@@ -210,11 +187,6 @@ impl Timing {
     /// Maximum delay of the compile after a failure, so that the takeover gets the CPU first.
     pub fn takeover_compile(&self) -> Duration {
         self.skew + ms(8)
-    }
-
-    /// How long a worker may take to empty its queues.
-    pub fn empty_queues(&self) -> Duration {
-        ms(1000) + self.slack
     }
 
     /// How long a host waits after losing all underlay peers, so that heartbeats can show whether the other gateways
@@ -287,20 +259,14 @@ impl Timing {
         ms(2000) + self.slack * 4
     }
 
-    /// Switchover: how much longer than the relay period other hosts treat relayed frames as coming from the segment.
-    /// If they stopped first, they would learn the last frame's source MAC as a VM on the old forwarder, and could not
-    /// reach it until it sends again.
-    pub fn switchover_accept(&self) -> Duration {
-        ms(500) + self.slack
-    }
-
     /// Switchover: how long a digest waits before it counts, because it may refer to a frame that this host is about to
     /// forward.
     pub fn digest_delay(&self) -> Duration {
         Self::REPLAY_INTERVAL + self.slack / 4
     }
 
-    /// Switchover: how long the new forwarder keeps a queued copy of a frame.
+    /// Switchover: the longest time for which the copy of a frame is queued or under way. Other hosts accept relayed
+    /// frames this long after the relay period, or they would learn the last frame's source as a VM on the old forwarder.
     pub fn copy_lifetime(&self) -> Duration {
         ms(500) + self.slack * 2
     }
@@ -336,8 +302,6 @@ mod tests {
             skew: ms(2),
             stall: ms(10),
             grace: ms(2000),
-            repeat_fence: ms(1),
-            repeat_fence_for: ms(50),
             gone: ms(50),
             steady: ms(1000),
             lease_timeout: ms(200),

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use bridge_model::lacp::{RemoteLagState, SharedLag};
 use bridge_model::types::Name;
-use failover::Timing;
 
 use crate::drivers::failover::LeaseKeeper;
 use crate::drivers::protocols::ProtocolHandle;
@@ -14,7 +13,6 @@ use crate::state::Shared;
 /// The state last sent to the other hosts and to the LACP state machines.
 #[derive(Debug, Default)]
 pub(super) struct SharedLags {
-    due: Duration,
     own: BTreeMap<Name, SharedLag>,
     elsewhere: BTreeMap<Name, RemoteLagState>,
     /// For each LAG, the time since which most other hosts have had a different LACP partner.
@@ -23,6 +21,7 @@ pub(super) struct SharedLags {
 
 impl SharedLags {
     /// Ignores a partner mismatch until it has lasted for `timeout`, if it would take links of this host out of use.
+    /// A pair of switches that changes its identity does not do so on all links at once.
     fn debounce_mismatch(
         &mut self,
         now: Duration,
@@ -40,7 +39,7 @@ impl SharedLags {
         }
     }
 
-    /// Exchanges the state of the shared LAGs, if that is due.
+    /// Exchanges the state of the shared LAGs.
     pub(super) fn exchange(
         &mut self,
         now: Duration,
@@ -48,10 +47,6 @@ impl SharedLags {
         leases: &LeaseKeeper,
         protocol: &ProtocolHandle,
     ) {
-        if now < self.due {
-            return;
-        }
-        self.due = now + Timing::LAG_REVIEW;
         let site = state.site();
         let shared = site.tables.lags.iter().filter(|lag| lag.is_shared).map(|lag| &lag.name);
         let shared: Vec<&Name> = shared.collect();
@@ -66,7 +61,7 @@ impl SharedLags {
             self.own.clone_from(&own);
         }
         let mut elsewhere = leases.with_gateway(|gateway| gateway.remote_lag_states(&own));
-        let timeout = leases.timing().lag_mismatch();
+        let timeout = leases.timing().steady;
         self.debounce_mismatch(now, timeout, &own, &mut elsewhere);
         if elsewhere != self.elsewhere {
             protocol.set_remote_lags(elsewhere.clone());

@@ -98,10 +98,10 @@ mod tests {
             let key = ("gw-b".parse().unwrap(), "gw".parse().unwrap());
             let services: Services = service.map(|service| (key, service)).into_iter().collect();
             let announces = |_: &u32| {
-                now += Timing::LAG_REVIEW;
+                now += Timing::REVIEW;
                 !siblings.follow(now, &topology, services.clone()).is_empty()
             };
-            (0..100).filter(announces).count()
+            (0..500).filter(announces).count()
         })
     }
 

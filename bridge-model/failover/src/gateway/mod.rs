@@ -282,7 +282,7 @@ impl Gateway {
                 let Some(since) = self.waiting_since else { return Vec::new() };
                 let waited = now.saturating_sub(since);
                 self.switchover.take_if(|switchover| !switchover.has_links(host.topology));
-                if (have_emptied_queues || waited >= self.timing().empty_queues())
+                if (have_emptied_queues || waited >= Timing::WORKER_STALLED + self.timing().slack)
                     && self.may_compile(now, host.view.leases.as_ref(), waited)
                 {
                     self.waiting_since = None;

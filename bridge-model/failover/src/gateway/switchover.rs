@@ -20,7 +20,7 @@ use super::{Action, Gateway};
 use crate::lease::Readiness;
 use crate::member::Order;
 use crate::switchover::{Switch, Unforwarded};
-use crate::{Timing, Vids, vids};
+use crate::{Vids, vids};
 
 /// A planned switchover: the VIDs that the current assignment moves away from hosts that still work.
 #[derive(Debug)]
@@ -63,7 +63,7 @@ impl Gateway {
         let takes_part = |me| old_forwarders.contains(&me) || new_forwarders.contains(&me);
         let mut end = now + self.timing().switchover_relay();
         if !self.me().is_some_and(takes_part) {
-            end += self.timing().switchover_accept();
+            end += self.timing().copy_lifetime();
         }
         let (begin, copying_since) = (now, None);
         let new = Switchover { vids, old_forwarders, new_forwarders, begin, end, copying_since };
@@ -220,7 +220,7 @@ impl Gateway {
         let first = Stopping { deadline: now + timing.switchover_relay(), linger: Duration::ZERO };
         let Stopping { deadline, linger } = self.stopping.unwrap_or(first);
         if forwards && now < deadline {
-            self.stopping = Some(Stopping { deadline, linger: Timing::STOP_LINGER });
+            self.stopping = Some(Stopping { deadline, linger: timing.switchover_complete() });
             return;
         }
         let complete =

@@ -71,13 +71,6 @@ pub enum Action {
     Send(Box<Heartbeat>),
 }
 
-/// The schedule of the fast retransmissions of a new fence.
-#[derive(Clone, Copy, Debug)]
-struct Repeating {
-    next: Duration,
-    end: Duration,
-}
-
 /// Records since when an assignment generation has been settled with the same number of other members running it.
 #[derive(Clone, Copy, Debug)]
 struct Settled {
@@ -110,8 +103,8 @@ pub struct LeaseMachine {
     hears_since: Option<Duration>,
     /// The last reported deadline of each VLAN group.
     deadlines: BTreeMap<(Generation, VlanGroupId), Duration>,
-    repeated: u32,
-    repeating: Option<Repeating>,
+    /// The version of the arbiter's fences that all contacts have been sent.
+    sent_fences: u32,
     settled: Option<Settled>,
     /// The assignment generation that the data plane runs. The first assignment is installed with the site, so it may
     /// run before this state machine learns of it.
@@ -139,8 +132,7 @@ impl LeaseMachine {
             last_run: None,
             hears_since: None,
             deadlines: BTreeMap::new(),
-            repeated: 0,
-            repeating: None,
+            sent_fences: 0,
             settled: None,
             running: Generation(0),
         }
@@ -180,7 +172,7 @@ impl LeaseMachine {
         self.holder.give_up(now, evidence);
         self.note_settled(now);
         let mut actions = self.update_deadlines(now);
-        let due = self.due_heartbeats(now, is_due);
+        let due = self.due_heartbeats(is_due);
         actions.extend(due.into_iter().chain(answers).map(|(to, flags, ack)| {
             let heartbeat = self.heartbeat(now, to, flags, ack);
             Action::Send(Box::new(heartbeat))
@@ -222,8 +214,7 @@ impl LeaseMachine {
     /// Returns the latest time at which [`Event::Tick`] is due.
     pub fn deadline(&self) -> Duration {
         let now = self.last_run.unwrap_or_default();
-        let repeat = self.repeating.map(|repeating| repeating.next);
-        let due = [self.arbiter.due(), self.holder.due(now), repeat];
+        let due = [self.arbiter.due(), self.holder.due(now)];
         due.into_iter().flatten().fold(self.next_heartbeat, Duration::min)
     }
 
@@ -495,30 +486,15 @@ impl LeaseMachine {
         actions
     }
 
-    /// Returns the members to send a heartbeat to now, as a regular heartbeat or to repeat a fence.
-    fn due_heartbeats(&mut self, now: Duration, is_due: bool) -> Vec<(NodeId, Flags, Option<Ack>)> {
+    /// Returns the members to send a heartbeat to now, as a regular heartbeat or to tell of a new fence.
+    fn due_heartbeats(&mut self, is_due: bool) -> Vec<(NodeId, Flags, Option<Ack>)> {
         let version = self.arbiter.version();
-        if self.repeated != version {
-            self.repeated = version;
-            self.repeating = Some(Repeating { next: now, end: now + self.timing.repeat_fence_for });
-        }
-        if is_due {
-            // A regular heartbeat also carries the fences, so postpone their next retransmission.
-            let next = now + self.timing.repeat_fence;
-            self.repeating = self.repeating.map(|known| Repeating { next, ..known });
-            let flags = Flags { asks: true, ..self.flags() };
-            return self.contacts.iter().map(|to| (*to, flags, None)).collect();
-        }
-        let Some(repeating) = self.repeating.filter(|repeating| now >= repeating.next) else {
+        let has_news = std::mem::replace(&mut self.sent_fences, version) != version;
+        if !is_due && !has_news {
             return Vec::new();
-        };
-        let flags = self.flags();
-        let has_it = |to: &NodeId| self.peers.get(*to).is_some_and(|peer| peer.seen == version);
-        let waiting: Vec<_> = self.contacts.iter().filter(|to| !has_it(to)).collect();
-        let next = now + self.timing.repeat_fence;
-        self.repeating = (!waiting.is_empty() && next < repeating.end)
-            .then_some(Repeating { next, end: repeating.end });
-        waiting.into_iter().map(|to| (*to, flags, None)).collect()
+        }
+        let flags = Flags { asks: is_due, ..self.flags() };
+        self.contacts.iter().map(|to| (*to, flags, None)).collect()
     }
 
     fn flags(&self) -> Flags {

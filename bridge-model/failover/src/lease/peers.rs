@@ -39,9 +39,7 @@ pub(super) struct Peer {
     pub(super) claimed: Generation,
     pub(super) floor: Generation,
     pub(super) flags: Flags,
-    /// The version of this member's fence list that the peer has seen. The `version` field is the version of the peer's
-    /// own list.
-    pub(super) seen: u32,
+    /// The version of the peer's fence list. Releases up to 0.3.0 repeat a new fence until it is echoed.
     pub(super) version: u32,
     /// Every fence that the peer has issued, except those of assignment generations that have ended.
     pub(super) fences: BTreeSet<Fence>,
@@ -202,7 +200,6 @@ impl Peer {
             claimed: Generation(0),
             floor: Generation(0),
             flags: Flags::default(),
-            seen: 0,
             version: 0,
             fences: BTreeSet::new(),
             missing: BTreeSet::new(),
@@ -274,7 +271,6 @@ impl Peer {
         self.floor = heartbeat.floor;
         // Drop `asks`, which is per heartbeat: otherwise the peer's view would change a hundred times a second.
         self.flags = Flags { asks: false, ..heartbeat.flags };
-        self.seen = heartbeat.seen;
         self.version = heartbeat.version;
         self.fences.extend(&heartbeat.fences);
         let covered = &heartbeat.coverage;

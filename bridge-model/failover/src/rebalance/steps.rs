@@ -99,7 +99,7 @@ impl Rebalancer {
         let timing = Timing::of(current.failover);
         let pause = if !self.pending.is_empty() && has_switchover(state) {
             // The next generation would end the old forwarder's relay, also that of a drain just before the rebalance.
-            timing.switchover_relay() + timing.switchover_accept()
+            timing.switchover_relay() + timing.copy_lifetime()
         } else if is_first {
             timing.switchover_follow()
         } else {

@@ -322,20 +322,16 @@ fn g_host_that_releases_its_lease_is_fenced_at_once() {
 }
 
 #[test]
-fn g_a_fence_is_repeated_every_millisecond_until_it_is_acknowledged() {
+fn g_a_fence_is_sent_at_once_and_then_in_every_heartbeat() {
     let mut arbiter = Member::new(3, 1);
-    let count =
-        |arbiter: &Member, to| arbiter.sent.iter().filter(|sent| sent.to == NodeId(to)).count();
-    arbiter.wait(22 * MS);
-    arbiter.sent.clear();
-    let mut seen = arbiter.heartbeat(2);
-    arbiter.wait(MS);
-    seen.seen = arbiter.sent[0].version;
-    arbiter.event(Event::Received(vec![seen]));
-    arbiter.sent.clear();
-    arbiter.wait(10 * MS);
-    assert!(count(&arbiter, 1) >= 9, "{}", count(&arbiter, 1));
-    assert!(count(&arbiter, 2) <= 3, "{}", count(&arbiter, 2));
+    arbiter.wait(21 * MS);
+    for (wait, count) in [(MS, 1), (10 * MS, 2)] {
+        arbiter.sent.clear();
+        arbiter.wait(wait);
+        let told =
+            arbiter.sent.iter().filter(|sent| sent.to == NodeId(2) && !sent.fences.is_empty());
+        assert_eq!(told.count(), count);
+    }
 }
 
 #[test]

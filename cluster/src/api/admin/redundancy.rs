@@ -62,7 +62,7 @@ pub(super) async fn drain(
     // the response.
     let mut states = backend.follow();
     let is_shown = states.wait_for(|state| state.drained.contains_key(&member.id));
-    drop(tokio::time::timeout(Timing::BACKUP_READY, is_shown).await);
+    drop(tokio::time::timeout(Timing::DRAIN_ANSWER / 4, is_shown).await);
     let name = &member.name;
     let drain = || backend.state().drained.get(&member.id).map(to_wire);
     if let Some(why) = switchover_obstacle(backend, &state, &member) {
@@ -383,7 +383,7 @@ async fn check_redundancy(
         );
         return Err(refusal(host, "no host would forward", &unforwarded, &format!("{remedy}{or}")));
     }
-    let timeout = (timing(state).steady + Timing::BACKUP_READY).min(Timing::DRAIN_ANSWER);
+    let timeout = timing(state).vacancy().min(Timing::DRAIN_ANSWER);
     let deadline = Instant::now() + timeout;
     loop {
         let checked = check_successors(backend, state, host, or);

@@ -296,11 +296,8 @@ fn send_heartbeats(
             }
         }
         for (detector, worker) in detectors.iter_mut().zip(&shared.workers) {
-            let timeout = if worker.is_dedicated {
-                Timing::WATCHDOG_STOPPED
-            } else {
-                Timing::WATCHDOG_SHARED_CORE
-            };
+            let timeout =
+                if worker.is_dedicated { Timing::WATCHDOG_STOPPED } else { Timing::WORKER_STALLED };
             let silence = detector.stalled_for(worker.last_iteration(), slept);
             watched.down.extend(watched.links_to_drop(silence, timeout));
             nics.down.extend(nics.links_to_drop(silence, timeout));

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use bridge_model::types::{BridgePortRef, InterfaceId};
 use cluster::inbox::Inbox;
-use failover::Timing;
 use failover::claims::Claim;
 use failover::heartbeat::Heartbeat;
 use failover::switchover::Relay;
@@ -444,7 +443,7 @@ impl Thread {
         self.lags.drain(begin, except);
         self.act_for_lags(begin);
         while !self.lags.is_drained(except)
-            && self.clock.now().saturating_sub(begin) < Timing::LAG_LEAVE
+            && self.clock.now().saturating_sub(begin) < protocols::lacp::LINGER
         {
             self.take_frames();
             self.send_messages();
