@@ -80,7 +80,9 @@ impl VlanVerdict {
 
     /// Whether the verdict rests on evidence, not on the lack of it.
     pub fn is_observed(&self) -> bool {
-        let is_proven = |leg: &Leg| leg.passes() && leg.state == LegState::Passing;
+        // Probes cross only one member of a LAG.
+        let is_proven =
+            |leg: &Leg| leg.passes() && leg.state == LegState::Passing && leg.link_count == 1;
         match self.state {
             VlanState::Redundant | VlanState::NoBackup => self.legs.iter().any(is_proven),
             VlanState::Unknown => false,

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bridge_model::replicated::{MemberRole, Object, Replicated};
+use bridge_model::text::abridge;
 use bridge_model::topology::{Kind, ObjectRef, Topology, TrunkPort, VlanSet};
 use bridge_model::types::{Name, VlanId};
 
@@ -173,11 +174,37 @@ impl Walk<'_> {
             [leg, ..] if hosts.len() > 1 && leg.min_links > 1 => {
                 Some(format!("host {} fails: the LAG needs its links", either(&essential)))
             }
-            [leg] => Some(format!("host {} or its trunk {} fails", leg.host, leg.trunk)),
-            _ => Some(format!("host {} fails", either(&essential))),
+            [leg, ..] => {
+                let trunk = if legs.len() == 1 {
+                    format!(" or its trunk {}", leg.trunk)
+                } else {
+                    String::new()
+                };
+                let why = self
+                    .why_no_backup(verdict, &leg.host, vid)
+                    .map(|why| format!(" (no backup: {why})"));
+                Some(format!("host {}{trunk} fails{}", either(&essential), why.unwrap_or_default()))
+            }
         };
         let needs_arbiters = hosts.len() > 1 || !hosts.is_empty() && self.leased.contains(vid);
         let of_leases = self.evidence.lease_risks.iter().filter(|_| needs_arbiters);
         of_hosts.into_iter().chain(of_leases.cloned()).collect()
+    }
+
+    /// Says what keeps the trunks of other hosts from standing in for `host`, if there are any.
+    fn why_no_backup(&self, verdict: &VlanVerdict, host: &Name, vid: VlanId) -> Option<String> {
+        let is_faulty = |leg: &Leg| leg.host != *host && (leg.is_drained || !leg.state.is_usable());
+        verdict.describe_legs("this traffic", is_faulty).or_else(|| {
+            let site = &*self.state.topology;
+            let trunks = site.trunks.values().filter(|it| it.gateway_bridge == *self.gateway);
+            let others =
+                trunks.filter(|it| site.links_of_trunk(it).iter().any(|link| link.host != *host));
+            let clauses = others.filter_map(|it| match (it.allows(vid), it.admin.is_up()) {
+                (false, _) => Some(format!("`allowed` of trunk {} excludes this traffic", it.name)),
+                (_, false) => Some(format!("trunk {} has `admin: down`", it.name)),
+                _ => None,
+            });
+            Some(abridge(clauses, 2)).filter(|text| !text.is_empty())
+        })
     }
 }

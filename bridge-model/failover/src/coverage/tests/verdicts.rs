@@ -162,7 +162,7 @@ fn each_vlan_in_service_needs_exactly_one_forwarder() {
     Scene::new(SITE)
         .forwards("a", &[10, 30])
         .says("3 of 3 VLANs pass; 1 without a backup; assumed from link state")
-        .risks("VLAN 30 stops if host a or its trunk ta fails");
+        .risks("VLAN 30 stops if host a or its trunk ta fails (no backup: `allowed` of trunk tb excludes this traffic)");
 }
 
 #[test]
@@ -176,7 +176,10 @@ fn probes_decide_whether_a_forwarder_or_a_backup_counts() {
         (LegState::Doubtful, "may be down: probes are lost between ta and another trunk"),
     ] {
         pair().trunk("ta", state, &[10]).says(&format!("1 of 2 VLANs pass; 10 {words}"));
-        pair().trunk("tb", state, &[10]).risks("VLAN 10 stops if host a or its trunk ta fails");
+        let why = state.describe(&name("b"), &name("tb"), "this traffic");
+        pair()
+            .trunk("tb", state, &[10])
+            .risks(&format!("VLAN 10 stops if host a or its trunk ta fails (no backup: {why})"));
     }
 }
 
@@ -271,14 +274,16 @@ fn vlan_without_a_working_trunk_raises_a_condition_during_the_hold_time() {
 
 #[test]
 fn drained_resigned_or_dead_host_is_no_backup() {
-    let alone = "VLANs 10,20 stop if host a or its trunk ta fails";
+    let alone =
+        |why| format!("VLANs 10,20 stop if host a or its trunk ta fails (no backup: {why})");
+    let dead = alone("b does not answer");
     let on_a = || pair().forwards("a", &[10, 20]).forwards("b", &[]);
-    on_a().drain_b().risks(alone);
-    on_a().without("b").risks(&format!("{alone}, or if a or w fails: 2 of 3 arbiters answer"));
-    on_a().without("b").assign(DfPair::alone(NodeId(1))).risks(alone);
+    on_a().drain_b().risks(&alone("b is drained"));
+    on_a().without("b").risks(&format!("{dead}, or if a or w fails: 2 of 3 arbiters answer"));
+    on_a().without("b").assign(DfPair::alone(NodeId(1))).risks(&dead);
     let mut resigned = on_a();
     resigned.heartbeats.view.get_mut(&NodeId(2)).unwrap().unusable.insert(0);
-    resigned.risks(alone);
+    resigned.risks(&alone("the trunk, underlay or controller of b does not work"));
 }
 
 #[test]
@@ -338,4 +343,14 @@ fn lost_arbiters_are_reported_if_no_majority_is_left_and_a_vlan_needs_a_lease() 
     assert!(lost_arbiters(&pair().assign(last).state, &gone[..1]).is_empty());
     assert_eq!(lost_arbiters(&pair().assign(last).state, &gone), gone);
     assert!(lost_arbiters(&pair().assign(DfPair::alone(NodeId(1))).state, &gone).is_empty());
+}
+
+#[test]
+fn probes_on_one_member_of_a_lag_leave_the_verdict_assumed() {
+    let site = PAIR.replace("host: a, interface: p0", "lag: la")
+        + "lags: [{name: la, members: [{host: a, interface: p0}, {host: a, interface: p1}]}]";
+    Scene::new(&site)
+        .trunk("ta", LegState::Passing, &[10])
+        .trunk("tb", LegState::Passing, &[20])
+        .says("2 of 2 VLANs pass; redundant; 1 assumed from link state");
 }
