@@ -33,7 +33,7 @@ pub struct Args {
     /// How long the test measures each rate.
     #[arg(long, hide = true, default_value_t = 0, requires = "test_ports")]
     pub test_milliseconds: u64,
-    /// What `sluice host setup` asks for.
+    /// The request of `sluice host setup`.
     #[command(flatten)]
     pub setup: Setup,
 }

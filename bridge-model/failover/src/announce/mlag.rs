@@ -12,7 +12,7 @@ use bridge_model::types::Name;
 use crate::gateway::{Cover, Gateway};
 use crate::{Timing, Vids};
 
-/// What another host of an MLAG does with the frames that are sent to it.
+/// The part that another host takes in an MLAG.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Service {
     /// The host is not heard.

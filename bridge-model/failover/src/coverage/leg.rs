@@ -77,7 +77,7 @@ impl LegState {
     }
 }
 
-/// What a host knows of one of its trunks.
+/// A host's report on one of its trunks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TrunkReport {
     /// The VLANs that the workers forward on the trunk.

@@ -77,7 +77,7 @@ impl VlanVerdict {
         (!clauses.is_empty()).then(|| Vec::from_iter(clauses).join(", and "))
     }
 
-    /// Says which hosts or trunks would bring back VLANs that nobody forwards.
+    /// Names the hosts or trunks that would bring back VLANs that nobody forwards.
     fn awaited(&self) -> Option<String> {
         let mut awaited = BTreeMap::<_, BTreeSet<&Name>>::new();
         for leg in &self.legs {

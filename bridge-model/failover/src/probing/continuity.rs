@@ -1,4 +1,4 @@
-//! What a host has observed of the VLANs on one of its trunks.
+//! The observed state of each VLAN on one trunk.
 
 use bridge_model::topology::VlanSet;
 

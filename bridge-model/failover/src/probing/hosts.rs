@@ -8,7 +8,7 @@ use bridge_model::types::Name;
 
 use super::endpoint::Endpoint;
 
-/// What the continuity checks show of this host and its siblings, by gateway bridge and host. A host without a fault has
+/// The trunk faults of this host and its siblings, by gateway bridge and host. A host without a fault has
 /// no entry.
 pub type Faults = BTreeMap<(Name, Name), HostFault>;
 

@@ -1,4 +1,4 @@
-//! What an endpoint tells the operator, and the verdict of each VLAN.
+//! Turns an endpoint's findings into conditions and the continuity of each VLAN.
 
 use bridge_model::topology::VlanSet;
 
