@@ -1,187 +1,109 @@
-//! Lowers an error to a warning if its frames take another way, or if it follows from another host's fault.
+//! Applies the [rule of host health](Impact) to the conditions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bridge_model::topology::Kind;
 use bridge_model::types::Name;
-use failover::coverage::{Coverage, Leg, LegState, VlanState, VlanVerdict};
+use failover::coverage::{Coverage, Impact, Reachability, Subject};
+use failover::gateway::Host;
 
 use super::overlay;
 use crate::state::conditions::{Condition, Reason, Severity};
 use crate::state::ports::{PortState, PortView};
 use crate::state::{SiteView, peers};
 
-/// The state that decides whether a fault costs frames.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Impact<'a> {
-    pub(super) site: &'a SiteView,
-    pub(super) coverage: &'a Coverage,
-    /// The members that are silent, or have lost all their tunnels while this host has not.
-    pub(super) isolated: &'a [Name],
+const OF_A_PATH: [Reason; 3] =
+    [Reason::TunnelDown, Reason::TunnelNoRoute, Reason::NeighborUnresolved];
+
+/// Sets the severity of each error, and the host that it follows from.
+pub(super) fn grade(
+    site: &SiteView,
+    coverage: &Coverage,
+    isolated: &[Name],
+    conditions: &mut [Condition],
+) {
+    if conditions.iter().all(|one| one.severity < Severity::Error) {
+        return;
+    }
+    let by_object = unreachable_peers(site, conditions);
+    let unreachable: Vec<&Name> = by_object.values().flatten().copied().collect();
+    let serves =
+        |port: &PortView| port.kind == Kind::AccessPort && port.state == PortState::Forwarding;
+    let has_open_port = site.ports.iter().any(serves);
+    let known = Reachability { isolated, unreachable: &unreachable, has_open_port };
+    let impact = Impact::new(Host { topology: &site.topology, view: &site.view }, coverage, known);
+    for one in conditions.iter_mut().filter(|one| one.severity == Severity::Error) {
+        let (collection, name) = one.object.split_once('/').unwrap_or_default();
+        let subject = if OF_A_PATH.contains(&one.reason) {
+            Subject::Path(by_object.get(&one.object).map_or(&[], Vec::as_slice))
+        } else if one.object.starts_with('%') {
+            Subject::UnderlayLink
+        } else if collection == Kind::Trunk.collection() {
+            Subject::Trunk(name)
+        } else if collection == Kind::GatewayBridge.collection() {
+            Subject::GatewayBridge(name)
+        } else {
+            Subject::Other
+        };
+        if let Some(host) = impact.culprit(subject) {
+            one.remedy =
+                Some(format!("The fault is at {host}: see `sluice status --host {host}`."));
+            one.cause_host = Some(host.clone());
+        }
+        let is_spared = match one.reason {
+            Reason::InterfaceGone | Reason::InterfaceAbsent => {
+                spares_interface(site, &impact, name)
+            }
+            reason => impact.spares(reason, subject),
+        };
+        if is_spared {
+            one.severity = Severity::Warning;
+        }
+    }
 }
 
-/// What the faults of tunnels and next hops amount to, by the object of their conditions.
-#[derive(Default)]
-struct PathFaults<'a> {
-    /// The objects that leave a peer unreachable, for all that is known by a fault here.
-    costly: BTreeSet<String>,
-    /// The objects that fail because of another host.
-    blamed: BTreeMap<String, &'a Name>,
+/// Whether an interface is in use, and all that use it can do without it.
+fn spares_interface(site: &SiteView, impact: &Impact<'_>, interface: &str) -> bool {
+    let is_it = |name: &Name| name.as_str() == interface;
+    let spares = |subject| impact.spares(Reason::LinkDown, subject);
+    let ports = site.ports.iter().filter(|it| it.members.iter().chain([&it.interface]).any(is_it));
+    let ports = ports.map(|it| {
+        site.view.lags_up.contains(&it.interface)
+            || it.kind == Kind::Trunk && spares(Subject::Trunk(it.name.as_str()))
+    });
+    let links = site.underlay_links().iter();
+    let links = links.filter(|link| site.topology.interfaces_of_link(link).any(is_it));
+    ports
+        .chain(links.map(|_| spares(Subject::UnderlayLink)))
+        .reduce(|all, next| all && next)
+        .unwrap_or(false)
 }
 
-impl<'a> Impact<'a> {
-    /// Sets the severity of each error, and the host that it follows from.
-    pub(super) fn grade(self, conditions: &mut [Condition]) {
-        if conditions.iter().all(|one| one.severity < Severity::Error) {
-            return;
-        }
-        let (paths, is_idle) = (self.path_faults(conditions), self.is_idle());
-        let mut links = self.site.underlay_links().iter();
-        let has_other_link =
-            paths.costly.is_empty() && links.any(|it| self.site.view.is_up(&it.attachment));
-        let spares_links = is_idle || has_other_link;
-        for one in conditions.iter_mut().filter(|one| one.severity == Severity::Error) {
-            let (collection, name) = one.object.split_once('/').unwrap_or_default();
-            let is_spared = match one.reason {
-                Reason::LinkDown if one.object.starts_with('%') => spares_links,
-                Reason::LinkDown | Reason::TrunkSilent
-                    if collection == Kind::Trunk.collection() =>
-                {
-                    self.site
-                        .ports
-                        .iter()
-                        .any(|it| it.name.as_str() == name && self.is_replaced(it))
-                }
-                Reason::InterfaceGone | Reason::InterfaceAbsent => {
-                    self.spares_interface(name, spares_links)
-                }
-                Reason::TunnelDown | Reason::TunnelNoRoute | Reason::NeighborUnresolved => {
-                    let is_costly = paths.costly.contains(&one.object);
-                    if let Some(host) = paths.blamed.get(&one.object).filter(|_| !is_costly) {
-                        one.remedy = Some(format!(
-                            "The fault is at {host}: see `sluice status --host {host}`."
-                        ));
-                        one.cause_host = Some(Name::clone(host));
-                    }
-                    is_idle || !is_costly
-                }
-                Reason::UnderlaySilent | Reason::ControllerDown | Reason::WorkerStalled => is_idle,
-                Reason::LeaseLost => self.coverage.worst().is_some_and(VlanState::passes),
-                Reason::VlansDown | Reason::VlansWaiting | Reason::VlansDuplicated => {
-                    self.is_bystander(name)
-                }
-                _ => false,
-            };
-            if is_spared {
-                one.severity = Severity::Warning;
+/// Returns the peers to which no path works, by the objects of their tunnels and next hops.
+fn unreachable_peers<'a>(
+    site: &'a SiteView,
+    conditions: &[Condition],
+) -> BTreeMap<String, Vec<&'a Name>> {
+    let faulty = conditions.iter().filter(|one| OF_A_PATH.contains(&one.reason));
+    let faulty: BTreeSet<&String> = faulty.map(|one| &one.object).collect();
+    let mut found = BTreeMap::<_, Vec<_>>::new();
+    for peer in site.tables.underlay.peers.iter().filter(|_| !faulty.is_empty()) {
+        let tunnel = peers::object(&site.topology, &peer.name).to_string();
+        let hops = peer.paths.iter().filter_map(|path| overlay::next_hop_object(site, path));
+        let hops: Vec<String> = hops.collect();
+        if faulty.contains(&tunnel) || hops.iter().all(|hop| faulty.contains(hop)) {
+            for object in hops.into_iter().chain([tunnel]) {
+                found.entry(object).or_default().push(&peer.name);
             }
         }
     }
-
-    /// Whether some VLAN has a leg that satisfies `is_lost`, and each of them can do without those legs.
-    fn can_lose(self, is_lost: impl Fn(&Leg) -> bool) -> bool {
-        let has_other = |one: &VlanVerdict| {
-            one.state != VlanState::Down
-                && one.has_trunk_among(|leg| !is_lost(leg) && (leg.passes() || leg.is_available()))
-        };
-        let verdicts = self.coverage.verdicts.iter();
-        let mut concerned = verdicts.filter(|one| one.legs.iter().any(&is_lost)).peekable();
-        concerned.peek().is_some() && concerned.all(has_other)
-    }
-
-    fn is_replaced(self, port: &PortView) -> bool {
-        port.kind == Kind::Trunk
-            && self.can_lose(|leg| leg.host == self.site.view.host && leg.trunk == port.name)
-    }
-
-    /// Whether this is a gateway that no frame needs, because it has left all its VLANs to others.
-    fn is_idle(self) -> bool {
-        let here = &self.site.view.host;
-        let serves =
-            |port: &PortView| port.kind == Kind::AccessPort && port.state == PortState::Forwarding;
-        !self.site.ports.iter().any(serves)
-            && !self.carries_vlans(here)
-            && self.can_lose(|leg| leg.host == *here)
-    }
-
-    fn carries_vlans(self, host: &Name) -> bool {
-        // Every working host of a shared LAG gets unicast frames.
-        let carries = |one: &VlanVerdict| {
-            let is_shared =
-                |own: &Leg| one.legs.iter().any(|it| it.trunk == own.trunk && it.host != *host);
-            one.legs_on(host).any(|own| own.passes() || own.state.is_usable() && is_shared(own))
-        };
-        self.coverage.verdicts.iter().any(carries)
-    }
-
-    /// Whether `peer` is a gateway with which this host exchanges no frames of end hosts.
-    fn is_unneeded(self, peer: &Name) -> bool {
-        let (site, index) = (&self.site.topology, self.site.topology.index());
-        let has_ports = |host: &Name| index.ports_of_host(host).next().is_some();
-        let joins_vlans =
-            || site.bridges.keys().any(|it| index.links_of_bridge(it).nth(1).is_some());
-        let uses_its_vlans =
-            || self.carries_vlans(peer) && (has_ports(&self.site.view.host) || joins_vlans());
-        self.coverage.verdicts.iter().any(|one| one.legs_on(peer).next().is_some())
-            && !has_ports(peer)
-            && !uses_its_vlans()
-    }
-
-    /// Whether an interface is in use, and all that use it can do without it.
-    fn spares_interface(self, interface: &str, spares_links: bool) -> bool {
-        let (site, is_it) = (self.site, |name: &Name| name.as_str() == interface);
-        let ports =
-            site.ports.iter().filter(|it| it.members.iter().chain([&it.interface]).any(is_it));
-        let ports =
-            ports.map(|it| site.view.lags_up.contains(&it.interface) || self.is_replaced(it));
-        let links = site.underlay_links().iter();
-        let links = links.filter(|link| site.topology.interfaces_of_link(link).any(is_it));
-        ports.chain(links.map(|_| spares_links)).reduce(|all, next| all && next).unwrap_or(false)
-    }
-
-    /// Whether the failed VLANs of a gateway bridge are all the business of other hosts, which are running.
-    fn is_bystander(self, gateway: &str) -> bool {
-        let verdicts = self.coverage.verdicts.iter();
-        verdicts.filter(|one| one.gateway.as_str() == gateway && one.state.has_failed()).all(
-            |one| {
-                let running = one.hosts(|leg| leg.state != LegState::Absent);
-                let forwarding = one.hosts(|leg| leg.forwards == Some(true));
-                let at_fault = if forwarding.is_empty() { running } else { forwarding };
-                !at_fault.is_empty() && !at_fault.contains(&self.site.view.host)
-            },
-        )
-    }
-
-    fn path_faults(self, conditions: &[Condition]) -> PathFaults<'a> {
-        let reasons = [Reason::TunnelDown, Reason::TunnelNoRoute, Reason::NeighborUnresolved];
-        let faulty = conditions.iter().filter(|one| reasons.contains(&one.reason));
-        let faulty: BTreeSet<&String> = faulty.map(|one| &one.object).collect();
-        let verdicts = self.coverage.verdicts.iter();
-        let cut_off = verdicts.flat_map(|one| one.hosts(|leg| leg.state == LegState::NoUnderlay));
-        let cut_off: BTreeSet<&Name> = cut_off.chain(self.isolated).collect();
-        let mut faults = PathFaults::default();
-        for peer in self.site.tables.underlay.peers.iter().filter(|_| !faulty.is_empty()) {
-            let tunnel = peers::object(&self.site.topology, &peer.name).to_string();
-            let hops =
-                peer.paths.iter().filter_map(|path| overlay::next_hop_object(self.site, path));
-            let hops: Vec<String> = hops.collect();
-            if !faulty.contains(&tunnel) && hops.iter().any(|hop| !faulty.contains(hop)) {
-                continue;
-            }
-            let objects = hops.into_iter().chain([tunnel]);
-            if cut_off.contains(&peer.name) && !cut_off.contains(&self.site.view.host) {
-                faults.blamed.extend(objects.map(|object| (object, &peer.name)));
-            } else if !self.is_unneeded(&peer.name) {
-                faults.costly.extend(objects);
-            }
-        }
-        faults
-    }
+    found
 }
 
 #[cfg(test)]
 mod tests {
     use bridge_model::topology::VlanSet;
+    use failover::coverage::{Leg, LegState, VlanState, VlanVerdict};
 
     use super::*;
     use crate::state::testing;
@@ -225,7 +147,7 @@ trunks: [{name: t-gw-a, gatewayBridge: gw, host: gw-a, interface: eth1}]
         let mut list: Vec<_> =
             raised.iter().map(|(reason, object)| Condition::new(*reason, *object, "")).collect();
 
-        Impact { site, coverage, isolated: &[] }.grade(&mut list);
+        grade(site, coverage, &[], &mut list);
 
         assert!(list.iter().all(|one| one.severity == list[0].severity), "{list:?}");
         list[0].severity

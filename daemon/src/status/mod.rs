@@ -24,7 +24,6 @@ use fwd::counters::{CounterSlots, Owner, PortSlot};
 use wire;
 
 use self::causes::Facts;
-use self::impact::Impact;
 pub use self::summary::{summary, wire_severity};
 use crate::state::conditions::{Condition, Reason, sort};
 use crate::state::interface::{Absence, Interface, Presence};
@@ -122,7 +121,7 @@ fn collect(shared: &Shared, site: &SiteView, now: Duration, scope: Scope) -> Vec
         mac_table(shared, &mut list);
     }
     list.extend(shared.fabric.conditions.lock().iter().cloned());
-    Impact { site, coverage, isolated }.grade(&mut list);
+    impact::grade(site, coverage, isolated, &mut list);
     list
 }
 

@@ -6,6 +6,7 @@
 
 mod data_plane;
 mod evidence;
+mod impact;
 mod leg;
 #[cfg(test)]
 mod tests;
@@ -23,6 +24,7 @@ use bridge_model::types::{Name, VlanId};
 
 pub use self::data_plane::DataPlane;
 pub use self::evidence::{Evidence, MemberReport, Observer, Sightings, trunk_hosts};
+pub use self::impact::{Impact, Reachability, Subject};
 pub use self::leg::{Leg, LegState, TrunkReport, TrunkReports};
 pub use self::verdict::{VlanState, VlanVerdict};
 pub use self::wording::VlanCondition;
