@@ -69,19 +69,27 @@ impl VlanSet {
     /// The members of either set.
     #[must_use]
     pub fn union(&self, other: &Self) -> Self {
-        Self(Box::new(std::array::from_fn(|word| self.0[word] | other.0[word])))
+        self.combined(other, |own, other| own | other)
     }
 
     /// The members that another set has, too.
     #[must_use]
     pub fn intersection(&self, other: &Self) -> Self {
-        Self(Box::new(std::array::from_fn(|word| self.0[word] & other.0[word])))
+        self.combined(other, |own, other| own & other)
     }
 
     /// The members that another set does not have.
     #[must_use]
     pub fn difference(&self, other: &Self) -> Self {
-        Self(Box::new(std::array::from_fn(|word| self.0[word] & !other.0[word])))
+        self.combined(other, |own, other| own & !other)
+    }
+
+    fn combined(&self, other: &Self, combine: impl Fn(u64, u64) -> u64) -> Self {
+        let mut result = self.clone();
+        for (word, other) in result.0.iter_mut().zip(other.0.iter()) {
+            *word = combine(*word, *other);
+        }
+        result
     }
 
     /// Keeps only members that satisfy `test`.

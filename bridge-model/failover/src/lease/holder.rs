@@ -225,18 +225,19 @@ impl Holder {
     /// returning lease is as safe as the first, because an arbiter never acknowledges a host that it has fenced.
     pub(super) fn give_up(&mut self, now: Duration, evidence: Evidence<'_>) {
         let Some(assignments) = self.applied.clone() else { return };
-        let is_held = self.held_until().is_some_and(|end| now < end);
+        let held_until = self.held_until();
+        let is_held = held_until.is_some_and(|end| now < end);
         self.has_held |= is_held;
         if !is_held && !self.released && now >= self.stall_grace_end {
-            self.released = now >= self.lease_wait_end()
+            self.released = now >= self.lease_wait_end(held_until)
                 || self.has_held && self.has_backup(evidence, &assignments);
         }
         self.given_up.extend(self.unusable_indices(assignments.current()));
     }
 
     /// Returns until when this host waits for a first or renewed lease of the applied generation.
-    fn lease_wait_end(&self) -> Duration {
-        self.held_until().unwrap_or_default().max(self.applied_at) + self.timing.lease_timeout
+    fn lease_wait_end(&self, held_until: Option<Duration>) -> Duration {
+        held_until.unwrap_or_default().max(self.applied_at) + self.timing.lease_timeout
     }
 
     /// Whether another host could take over from this one without a new assignment.
@@ -248,10 +249,11 @@ impl Holder {
 
     /// Returns the next timer expiry after `now`.
     pub(super) fn due(&self, now: Duration) -> Option<Duration> {
-        let lapse = self.held_until().filter(|_| !self.released);
+        let held_until = self.held_until();
+        let lapse = held_until.filter(|_| !self.released);
         let skew = self.opens_at.iter().flatten().copied();
         let cleared = self.unacknowledged.values().copied();
-        let waits = [self.lease_wait_end(), self.stall_grace_end];
+        let waits = [self.lease_wait_end(held_until), self.stall_grace_end];
         skew.chain(cleared).chain(lapse).chain(waits).filter(|at| *at > now).min()
     }
 
@@ -332,8 +334,10 @@ impl Holder {
         let Some(old) = assignments.previous() else { return };
         let generation = assignments.generation();
         let holders = old.segments.values().flat_map(DfTable::pairs);
-        let holders: BTreeSet<NodeId> = holders.flat_map(|line| line.holders()).collect();
-        for host in holders.difference(&self.cleared.clone()).copied() {
+        for host in holders.flat_map(|line| line.holders()) {
+            if self.cleared.contains(&host) {
+                continue;
+            }
             if self.is_unacknowledged(evidence, old, host) {
                 self.unacknowledged
                     .entry(host)

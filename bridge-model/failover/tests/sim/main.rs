@@ -2,6 +2,8 @@
 //! against models of threads, workers, networks and the log. `./scripts/sim --failover` runs many seeds.
 
 #[cfg(test)]
+mod calm;
+#[cfg(test)]
 mod checks;
 #[cfg(test)]
 mod claims;
@@ -19,6 +21,8 @@ mod faults;
 mod forgery;
 #[cfg(test)]
 mod forwarders;
+#[cfg(test)]
+mod health;
 #[cfg(test)]
 mod inject;
 #[cfg(test)]
@@ -55,3 +59,7 @@ mod tree;
 mod workers;
 #[cfg(test)]
 mod world;
+
+/// The allocator of the daemon, which is faster for the many small objects of the state machines.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use failover::claims::{Destination, Source};
+use failover::heartbeat::Heartbeat;
 use failover::probing::Probe;
 
 use crate::disk::Identity;
@@ -77,6 +78,14 @@ impl World {
         let is_lost = self.has(from, &[Kind::Loss]) && self.random.below(5) == 0;
         if !self.share_key(from, to) || is_lost {
             return;
+        }
+        if let Task::Datagram(datagram) = &task
+            && let Message::Heartbeat(heartbeat) = &datagram.message
+            && self.may_wait(heartbeat)
+            && let Some(process) =
+                self.hosts[to].process.as_mut().filter(|it| it.sends_heartbeats())
+        {
+            return process.queue_heartbeat(datagram.path, Heartbeat::clone(heartbeat));
         }
         match self.extra_delay(from, &task) {
             Some(0) => self.transmit(SimEvent::Task(to, None, task)),

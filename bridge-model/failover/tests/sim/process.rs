@@ -13,6 +13,7 @@ use failover::coordinator::{self, Coordinator};
 use failover::gateway::{self, Takeover};
 use failover::heartbeat::Heartbeat;
 use failover::member::{self, Failed, Member, Order, Overview};
+use failover::paths::Path;
 use failover::probing::{Probe, Report};
 use failover::rebalance::{Rebalancer, Step};
 use failover::transit::Hello;
@@ -226,12 +227,21 @@ impl Process {
         }
         match datagram.message {
             Message::Heartbeat(heartbeat) => {
-                self.send_to_member(io, member::Event::Heard(heartbeat.from, datagram.path));
-                self.heartbeats.push(*heartbeat);
+                self.queue_heartbeat(datagram.path, *heartbeat);
+                self.wake(io, io.now);
             }
             Message::Digests(frames) => self.send_to_member(io, member::Event::Digests(frames)),
             Message::TrunkReport(report) => self.run(io, Task::TrunkReport(report)),
         }
+    }
+
+    pub(crate) const fn sends_heartbeats(&self) -> bool {
+        self.next_iteration != u64::MAX
+    }
+
+    pub(crate) fn queue_heartbeat(&mut self, path: Path, heartbeat: Heartbeat) {
+        self.orders.push(member::Event::Heard(heartbeat.from, path));
+        self.heartbeats.push(heartbeat);
     }
 
     pub(crate) fn send_to_member(&mut self, io: &mut Io<'_>, event: member::Event) {

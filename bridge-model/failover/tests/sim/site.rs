@@ -151,9 +151,12 @@ pub(crate) fn index_of(name: &Name) -> usize {
 
 /// Two VIDs, of which each of two trunks wins one in the static election.
 pub(crate) fn vids() -> [VlanId; 2] {
-    let trunks: [Name; 2] = ["t0", "t1"].map(|name| name.parse().unwrap());
-    let wins = |at: usize, vid| election::forwarder(vid, &trunks) == Some(&trunks[at]);
-    [0, 1].map(|at| VlanId::all().skip(9).find(|vid| wins(at, *vid)).unwrap())
+    static VIDS: LazyLock<[VlanId; 2]> = LazyLock::new(|| {
+        let trunks: [Name; 2] = ["t0", "t1"].map(|name| name.parse().unwrap());
+        let wins = |at: usize, vid| election::forwarder(vid, &trunks) == Some(&trunks[at]);
+        [0, 1].map(|at| VlanId::all().skip(9).find(|vid| wins(at, *vid)).unwrap())
+    });
+    *VIDS
 }
 
 pub(crate) fn vlan(vid: VlanId) -> usize {

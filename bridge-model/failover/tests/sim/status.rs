@@ -97,7 +97,7 @@ impl World {
     }
 
     /// Whether frames of a VLAN would cross a gateway's switch port in both directions.
-    fn port_passes(&self, host: usize, vlan: usize) -> bool {
+    pub(crate) fn port_passes(&self, host: usize, vlan: usize) -> bool {
         self.has_trunk(host) && self.port_takes(host, vlan) && self.port_delivers(HOSTS, host, vlan)
     }
 
@@ -119,7 +119,7 @@ impl World {
                 }
             }
         }
-        None
+        self.wrong_health()
     }
 
     fn wrong_verdict(&self, host: usize, coverage: &Coverage, vlan: usize) -> Option<&'static str> {
@@ -163,7 +163,7 @@ impl World {
     }
 }
 
-/// Checks that every member's verdicts match what happens to frames, once reports and probes have had their time.
+/// Checks that every member's verdicts and health match what happens to frames, once reports and probes have had their time.
 pub(crate) fn status_matches_forwarding(world: &mut World) -> Verdict {
     let delay = u64::try_from((FRESH + HOLD).as_nanos()).unwrap() + 4 * INTERVAL;
     let deadline = world.now.max(world.plan.last_change() + world.plan.scaled(1000)) + delay;

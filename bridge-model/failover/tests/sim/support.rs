@@ -52,8 +52,7 @@ impl Clock {
     }
 
     pub(crate) fn read(self, now: u64) -> Duration {
-        let own = u128::from(now) * u128::from(self.rate) / 1_000_000;
-        Duration::from_nanos(self.offset + u64::try_from(own).unwrap())
+        Duration::from_nanos(self.offset + now.checked_mul(self.rate).unwrap() / 1_000_000)
     }
 
     /// Returns the first true time at which the clock shows `own` or later.
