@@ -13,7 +13,7 @@ use failover::gateway::Host;
 use crate::checks::Verdict;
 use crate::cluster::ORIGINAL;
 use crate::data_plane::DataPlane;
-use crate::faults::Kind;
+use crate::faults::{Class, Kind};
 use crate::site::{self, Arbitration, HOSTS, Layout, VOTERS};
 use crate::support::MS;
 use crate::world::{SimEvent, World};
@@ -165,7 +165,10 @@ impl World {
 
 /// Checks that every member's verdicts and health match what happens to frames, once reports and probes have had their time.
 pub(crate) fn status_matches_forwarding(world: &mut World) -> Verdict {
-    let delay = u64::try_from((FRESH + HOLD).as_nanos()).unwrap() + 4 * INTERVAL;
+    // A second faulty port shows only when the evidence that it received has expired.
+    let stale =
+        world.plan.timing().probe_evidence() * u32::from(world.plan.class == Class::PortsAndOther);
+    let delay = u64::try_from((stale + FRESH + HOLD).as_nanos()).unwrap() + 4 * INTERVAL;
     let deadline = world.now.max(world.plan.last_change() + world.plan.scaled(1000)) + delay;
     while world.wrong_status().is_some() && world.now < deadline {
         world.run_until(world.now + INTERVAL);

@@ -386,6 +386,7 @@ impl World {
         // the fault lasts.
         let lasts = match self.plan.class {
             class if class.is_about_a_port() => 4400 + PORT_FOUND,
+            Class::PortsAndOther => 20_000,
             class if class.has_probes() => 4400,
             _ => 2600,
         };
