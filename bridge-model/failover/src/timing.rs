@@ -109,6 +109,8 @@ impl Timing {
     pub const REPLAY_INTERVAL: Duration = ms(10);
     /// Maximum delay of the reply to a drain or a drill, because clients time out after 10 s.
     pub const DRAIN_ANSWER: Duration = ms(8000);
+    /// A drain waits this long for one of its log entries to take effect.
+    pub const BACKUP_READY: Duration = ms(2000);
     /// A bounced link has no carrier for this long. A switch may ignore a shorter interruption.
     pub const LINK_BOUNCE: Duration = ms(300);
     /// Link watchdog: the maximum silence, in addition to the slack, of a stopped process or of a worker on a dedicated

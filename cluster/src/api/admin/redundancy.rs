@@ -62,7 +62,7 @@ pub(super) async fn drain(
     // the response.
     let mut states = backend.follow();
     let is_shown = states.wait_for(|state| state.drained.contains_key(&member.id));
-    drop(tokio::time::timeout(Timing::DRAIN_ANSWER / 4, is_shown).await);
+    drop(tokio::time::timeout(Timing::BACKUP_READY, is_shown).await);
     let name = &member.name;
     let drain = || backend.state().drained.get(&member.id).map(to_wire);
     if let Some(why) = switchover_obstacle(backend, &state, &member) {
