@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bridge_model::catalog::condition::Reason;
 use bridge_model::types::Name;
 
-use super::{Coverage, Leg, LegState, VlanState, VlanVerdict};
+use super::{Coverage, Leg, LegState, VlanState, VlanVerdict, trunk_hosts};
 use crate::gateway::Host;
 
 /// The object of an error.
@@ -118,7 +118,7 @@ impl<'a> Impact<'a> {
         self.coverage.verdicts.iter().any(carries)
     }
 
-    /// Whether `peer` is a gateway with which this host exchanges no frames of end hosts.
+    /// Whether `peer` is a host with which this host exchanges no frames of end hosts.
     fn is_unneeded(&self, peer: &Name) -> bool {
         let (site, index) = (self.host.topology, self.host.topology.index());
         let has_ports = |host: &Name| index.ports_of_host(host).next().is_some();
@@ -126,7 +126,8 @@ impl<'a> Impact<'a> {
             || site.bridges.keys().any(|it| index.links_of_bridge(it).nth(1).is_some());
         let uses_its_vlans =
             || self.carries_vlans(peer) && (has_ports(&self.host.view.host) || joins_vlans());
-        self.coverage.verdicts.iter().any(|one| one.legs_on(peer).next().is_some())
+        let has_legs = self.coverage.verdicts.iter().any(|one| one.legs_on(peer).next().is_some());
+        (has_legs || site.hosts.contains_key(peer) && !trunk_hosts(site).contains(peer))
             && !has_ports(peer)
             && !uses_its_vlans()
     }
