@@ -106,7 +106,7 @@ impl DataPlane {
             .active
             .extend(machine.trunks().map(|(trunk, _)| (trunk.clone(), std::mem::take(active))));
         if machine.has_lost_link() {
-            readings.elsewhere.extend(self.gateway.peer_claims(io.own).into_values().flatten());
+            readings.elsewhere.extend(self.gateway.peer_claims().into_values().flatten());
         }
         self.tell_transit(io, Event::Tick(&readings));
         if self.is_quiescent {

@@ -189,7 +189,8 @@ fn case_23_partner_timeout_sets_the_tx_rate_and_fast_rate_applies_at_once() {
         }
         bench.node.pdus(0).len()
     };
-    assert_eq!(count(&mut bench, 90, 0x3d), 3, "slow");
+    // The partner is passive, because the echo check answers each PDU of an active one.
+    assert_eq!(count(&mut bench, 90, 0x3c), 3, "slow");
     let before = bench.node.sent.len();
     bench.receive(0, P(), 0x3f);
     assert_eq!(bench.node.sent.len(), before + 1, "at once");
