@@ -61,7 +61,8 @@ impl Stream {
     fn finish(&mut self, to: &mut Port<'_>) -> Result<(), String> {
         to.drain(|frame| self.record(frame.bytes()));
         match (self.faulty, self.received) {
-            (0, 0) => Err("no frame arrives".to_owned()),
+            (0, 0) if self.numbered == 0 => Err("the test has run out of buffers".to_owned()),
+            (0, 0) => Err(format!("none of {} frames arrives", self.sent)),
             (0, _) => Ok(()),
             (faulty, _) => Err(format!("{faulty} frames were changed, repeated or reordered")),
         }

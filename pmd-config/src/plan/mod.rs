@@ -380,6 +380,9 @@ fn plan_for(
         has_nics: present.iter().any(|one| matches!(one.device, PlannedDevice::Pci { .. })),
     };
     let (pools, memory) = memory::memory(&demand, &host.memory, findings)?;
+    for interface in &mut interfaces {
+        interface.nic.control_queue &= memory.has_control_buffers;
+    }
     let cores::CorePlan { control, workers } = cores;
     let file_prefix = crate::instance::file_prefix(node, name.as_str());
     let kernel_records = crate::saved_interface::folder(node);

@@ -157,6 +157,17 @@ fn spare_buffers_fit_the_hugepages_of_their_own_node() {
 }
 
 #[test]
+fn nics_get_control_queues_only_if_the_pool_has_buffers_for_them() {
+    let (fake, text) = two_sockets(&[(X710, 0)]);
+    let ample = planned(&fake, &text);
+    let pages = ample.memory.amount.to_mib_ceil() / 2;
+
+    let scarce = planned(fake.hugepages(0, 2048, pages, pages), &text);
+
+    assert_eq!([ample, scarce].map(|plan| plan.interfaces[0].nic.control_queue), [true, false]);
+}
+
+#[test]
 fn fast_nics_start_on_the_hugepages_of_an_earlier_release() {
     let (slow, text) = two_sockets(&[(X710, 0), (X710, 0)]);
     let (fast, _) = two_sockets(&[(E810_100G, 0), (E810_100G, 0)]);
