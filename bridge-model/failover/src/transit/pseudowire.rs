@@ -48,8 +48,10 @@ impl Plan {
 #[derive(Debug, Default)]
 struct Port {
     up_since: Duration,
-    /// This process saw the link come up, and has not yet seen the port open. At a start, it may long have been open.
+    /// This process saw the link come up. At a start, the port may long have been forwarding.
     is_new: bool,
+    /// The MACs have been announced since the port opened.
+    is_announced: bool,
     /// When the port first delivered data or a claim.
     opened_at: Option<Duration>,
     claim_at: Option<Duration>,
@@ -171,9 +173,9 @@ impl Session {
         self.enter(now, state, actions);
         // Earlier announcements were discarded, and a port that opens as an edge port signals no topology change.
         if let Some(port) =
-            self.port.as_mut().filter(|port| port.is_new && port.opened_at.is_some())
+            self.port.as_mut().filter(|port| !port.is_announced && port.opened_at.is_some())
         {
-            port.is_new = false;
+            port.is_announced = true;
             actions.push(Action::Rerouted(self.plan.gateway.clone()));
         }
     }

@@ -187,6 +187,16 @@ fn bounced_port_gets_announcements_once_it_delivers_data() {
 }
 
 #[test]
+fn port_that_is_blocked_at_the_start_gets_announcements_once_it_delivers_data() {
+    let mut pair = Pair::new();
+    pair.set_link(WEST, Link::Down);
+    pair.run(3, [BLOCKED, BLOCKED]);
+    assert_eq!(pair.reroutes[EAST], 0);
+    pair.run(3, [BLOCKED, DESIGNATED]);
+    assert_eq!(pair.reroutes[EAST], 1);
+}
+
+#[test]
 fn after_a_stall_bpdus_pass_before_data() {
     let mut pair = Pair::joined(ROOT_PORT);
     pair.now += Duration::from_secs(2);
