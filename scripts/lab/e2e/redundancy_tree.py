@@ -1,4 +1,4 @@
-"""Overlay traffic follows the spanning tree. `two_switches_faults` has the whole list of faults."""
+"""Overlay traffic follows the spanning tree. `redundancy_switches` has the whole list of faults."""
 
 from operator import methodcaller
 
@@ -6,8 +6,8 @@ from ..netns import run as execute
 from ..parts import Part, Tier, Weight
 from ..report import Report
 from .rack import sibling
+from .redundancy_switches import DIRECT_CUT, Fault, inject
 from .two_switches import WEST, RingRack, Rstp, SpanRack, Stp
-from .two_switches_faults import DIRECT_CUT, Fault, inject
 
 PART = Part(weight=Weight.HEAVY, tier=Tier.CI)
 
