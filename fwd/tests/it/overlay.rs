@@ -154,9 +154,9 @@ impl Pair {
     }
 }
 
-/// Drop reasons with tests of their own. The oracle has no queues, buffers, LACP or blocked ports, and random frames rarely
-/// meet congestion, DHCP, a stale announcement, a second copy or the fragment rate limit.
-const NOT_GENERATED: [DropReason; 18] = [
+/// Drop reasons with tests of their own. The oracle has no queues, buffers, LACP, pseudowires or blocked ports, and random frames
+/// rarely meet congestion, DHCP, a stale announcement, a second copy or the fragment rate limit.
+const NOT_GENERATED: [DropReason; 19] = [
     DropReason::AnnouncementStale,
     DropReason::MlagCopy,
     DropReason::BpduRateLimit,
@@ -167,6 +167,7 @@ const NOT_GENERATED: [DropReason; 18] = [
     DropReason::LoopCut,
     DropReason::NoBuffer,
     DropReason::FloodShed,
+    DropReason::PseudowireDown,
     DropReason::PuntFull,
     DropReason::RxTooLong,
     DropReason::Shutdown,
@@ -254,6 +255,7 @@ fn pipeline_matches_the_oracle_on_tunnel_traffic() {
     assert!(missing.is_empty(), "never met: {missing:?} but {:?}", coverage.drops);
     let mut missing = PuntReason::ALL.to_vec();
     missing.retain(|reason| !coverage.consumed.contains_key(reason));
+    missing.retain(|reason| *reason != PuntReason::Pseudowire);
     missing.retain(|reason| !(is_short && *reason == PuntReason::NeighborSuppressed));
     assert!(missing.is_empty(), "never met: {missing:?} but {:?}", coverage.consumed);
     let counts = [

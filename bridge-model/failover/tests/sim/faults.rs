@@ -289,7 +289,7 @@ impl Plan {
                 lease_faults::write(&mut plan, seed, random);
             }
             None if matches!(layout, Layout::Ring | Layout::Span) => {
-                tree::write_faults(&mut plan, seed, random)
+                tree::write_faults(&mut plan, seed, random);
             }
             None => Script::write(&mut plan, random),
         }

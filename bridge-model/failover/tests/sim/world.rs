@@ -345,10 +345,10 @@ impl World {
                 self.soon(MS, 5 * MS, SimEvent::Propose(host, run, action));
             }
             Output::Trunk(id, frame) if self.plan.tree.is_some() => {
-                self.leave_host(host, id, Payload::Data(frame))
+                self.leave_host(host, id, Payload::Data(frame));
             }
             Output::Probe(id, probe) if self.plan.tree.is_some() => {
-                self.leave_host(host, id, Payload::Probe(probe))
+                self.leave_host(host, id, Payload::Probe(probe));
             }
             Output::Trunk(_, frame) if self.has_trunk(host) => {
                 self.transmit(SimEvent::Switch(host, frame));

@@ -42,6 +42,7 @@ const FACTORS_TRIED: u32 = 64;
 
 /// Multiplicative hashing. The upper half of the product depends on all bits, and needs no shift.
 #[inline(always)]
+#[expect(clippy::cast_possible_truncation, reason = "any bits of a hash will do")]
 fn hash<const N: usize>(network: Words<N>, factor: u64) -> usize {
     let sum = network.iter().fold(0, |sum: u64, word| sum.wrapping_add(*word));
     ((u128::from(sum) * u128::from(factor)) >> 64) as usize

@@ -88,7 +88,7 @@ impl World {
                 self.carry(Event::AtSwitch(switch, host, payload));
             }
             None if self.underlay_passes(host, 1 - host) => {
-                self.carry(Event::AtHost(1 - host, interface, payload))
+                self.carry(Event::AtHost(1 - host, interface, payload));
             }
             _ => {}
         }
