@@ -84,7 +84,7 @@ pub enum Action {
     Gate(InterfaceId, Gate),
     /// Flush the MACs behind the trunks of this gateway bridge.
     Flush(Name),
-    /// Data has begun or ceased to cross the pseudowire of this gateway bridge, or its switch port has opened.
+    /// Data has begun or ceased to cross the pseudowire of this gateway bridge, or a port at its ends has opened.
     /// Flush and announce its VLANs, and [tell the prober](crate::probing::Prober::set_joined).
     Rerouted(Name),
 }

@@ -69,6 +69,8 @@ pub(super) struct Session {
     pub(super) linked: VlanSet,
     /// Both ends pass data.
     pub(super) is_joined: bool,
+    /// The far port has delivered data since the ends joined.
+    is_far_open: bool,
     run: u64,
     state: State,
     gate: Gate,
@@ -92,6 +94,7 @@ impl Session {
             devices: Vec::new(),
             linked: VlanSet::default(),
             is_joined: false,
+            is_far_open: false,
             run,
             state: State::NoTree,
             gate: Gate::default(),
@@ -273,7 +276,11 @@ impl Session {
         self.send_hello(now, actions);
         let is_joined =
             state == State::Forwarding && self.far.as_ref().is_some_and(|far| far.state == state);
-        if std::mem::replace(&mut self.is_joined, is_joined) != is_joined {
+        // The far port may open after the join, and this host's announcements have to pass it too.
+        let is_far_open = is_joined
+            && (self.is_far_open || self.far.as_ref().is_some_and(|far| !far.active.is_empty()));
+        if (self.is_joined, self.is_far_open) != (is_joined, is_far_open) {
+            (self.is_joined, self.is_far_open) = (is_joined, is_far_open);
             actions.push(Action::Rerouted(self.plan.gateway.clone()));
         }
     }

@@ -197,6 +197,14 @@ fn port_that_is_blocked_at_the_start_gets_announcements_once_it_delivers_data() 
 }
 
 #[test]
+fn far_port_that_opens_after_the_join_gets_announcements() {
+    let mut pair = Pair::joined(BLOCKED);
+    let before = pair.reroutes[WEST];
+    pair.run(3, [DESIGNATED, ROOT_PORT]);
+    assert_eq!(pair.reroutes[WEST], before + 1);
+}
+
+#[test]
 fn after_a_stall_bpdus_pass_before_data() {
     let mut pair = Pair::joined(ROOT_PORT);
     pair.now += Duration::from_secs(2);
