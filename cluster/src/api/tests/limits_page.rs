@@ -24,7 +24,7 @@ const PRIVATE: &[[&str; 3]] = &[
     ["mistakes that are printed", "bridge-model/src/site/error.rs", "SHOWN_MAX"],
     ["text repeated", "bridge-model/text/src/lib.rs", "QUOTE_CHARS_MAX"],
     ["text repeated", "bridge-model/text/src/excerpt.rs", "WINDOW_CHARS"],
-    ["interfaces", "bridge-model/src/compile/input/host_view.rs", "INTERFACES_MAX"],
+    ["interfaces", "bridge-model/src/topology/pseudowire.rs", "FIRST_INTERFACE"],
     ["LAGs", "bridge-model/src/compile/input/host_view.rs", "LAGS_MAX"],
     ["of these, DPDK ports", "pmd-config/src/node/mod.rs", "MAX_ETHDEVS"],
     ["workers", "pmd-config/src/node/mod.rs", "MAX_WORKERS"],
