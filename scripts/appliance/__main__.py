@@ -13,11 +13,12 @@ from pathlib import Path
 from lab.netns import Lab, LabError
 from lab.report import Report
 
-from . import install, lag, nics, numa, offloads, uio, vhost
+from . import install, lag, nics, numa, offloads, self_test, uio, vhost
 from .gateway import Bench
 from .image import Image
 
-PARTS = {"install": install, "nics": nics, "numa": numa, "offloads": offloads, "lag": lag, "uio": uio, "vm": vhost}
+PARTS = {"install": install, "nics": nics, "numa": numa, "offloads": offloads, "lag": lag, "uio": uio, "vm": vhost,
+         "self-test": self_test}
 
 
 def main() -> int:

@@ -34,6 +34,11 @@ class Cable:
         return cls(f"tap,fd={descriptor}", descriptor)
 
     @classmethod
+    def within_vm(cls, number: int) -> "Cable":
+        """To the other NIC of the same VM whose cable has this number."""
+        return cls(f"hubport,hubid={number}")
+
+    @classmethod
     def between_vms(cls, lab: Lab, name: str) -> tuple["Cable", "Cable"]:
         """Both ends. The VM with the first end has to start first."""
         address = f"addr.type=unix,addr.path={lab.path(name)}.cable"
