@@ -330,7 +330,6 @@ fn assemble(
 
     let build = |site: &Topology| first_image(site, &view, &learner, layout, ticks_per_second);
     let (compiled, numbering, slots, image) = loaded.build(&facts.site_file, build)?;
-    let revision = loaded.revision.unwrap_or_default();
     install(&mut learner, &image, &compiled, clock.now());
 
     let mut transit = TransitDriver::new(random_seed()?, links.clone(), Arc::clone(learner.live()));
@@ -346,7 +345,7 @@ fn assemble(
         ports::local(&topology, &view, &compiled.tables, |id| interfaces.table.lacks_device(id));
     let site = Arc::new(SiteView {
         topology,
-        revision,
+        revision: loaded.revision.unwrap_or_default(),
         epoch: image.epoch(),
         view: view.clone(),
         tables: compiled.tables,

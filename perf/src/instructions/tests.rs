@@ -82,7 +82,12 @@ fn checked_in_instruction_budget_covers_every_benchmark_scenario() {
 #[test]
 fn every_benchmark_scenario_sends_the_expected_number_of_frames() {
     for scene in Scene::value_variants() {
-        let frames = if *scene == Scene::FloodPeers { 64 * 50 } else { 64 * 32 };
+        let frames = match scene {
+            Scene::FloodPeers => 64 * 50,
+            // Only its unicast counts.
+            Scene::FloodStream => 64 * 100 * 45 / 46,
+            _ => 64 * 32,
+        };
         assert_eq!(scene.run(Isa::detect()).unwrap(), frames, "{}", scene.name());
     }
 }
