@@ -69,7 +69,7 @@ pub enum Setting {
     LegacyMembers(bool),
     /// Whether the operator has declared the silent siblings down (`sluice cluster forward-alone`).
     Alone(bool),
-    /// The host is shutting down. The process exits once it [has left](Claims::has_left).
+    /// The host is shutting down. The process exits once `Claims::has_left`.
     Leaving,
 }
 
