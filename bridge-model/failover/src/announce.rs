@@ -61,7 +61,7 @@ impl<'a> Site<'a> {
 pub enum Audience<'a> {
     /// Announce on these trunks, until a frame for the MAC has arrived on one of them.
     Fabric(&'a [BridgePortId]),
-    /// Announce on these tunnels in every round, because no received frame proves that every VTEP has learned the MAC.
+    /// Announce on these tunnels until the late round, because no received frame proves that every VTEP has learned the MAC.
     Tunnels(&'a [BridgePortId]),
     /// Announce to these gateways in every round, but [tentatively](wire::tunnel::Mark::TENTATIVE): this host was cut
     /// off, so only they know whether the MAC has moved.
@@ -74,6 +74,7 @@ impl<'a> Audience<'a> {
     pub fn in_round(self, round: &Round, is_reached: bool) -> Option<&'a [BridgePortId]> {
         match self {
             Self::Fabric(_) if round.skips_reached && is_reached => None,
+            Self::Tunnels(_) if round.is_late => None,
             _ => Some(self.ports()),
         }
     }

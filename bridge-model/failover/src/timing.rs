@@ -214,6 +214,12 @@ impl Timing {
         [200, 600, 400].map(|wait| ms(wait) + self.slack / 2)
     }
 
+    /// The wait from the end of those rounds to the late one. By then RSTP has opened an edge port, and a fault of the
+    /// switch port has ended or has been found by the continuity checks.
+    pub fn late_announcement(&self) -> Duration {
+        self.claim_hold() * 4
+    }
+
     /// How long workers watch for a takeover after a change is reported, and how long the withdrawal of a segment's
     /// MAC waits for such a report.
     pub fn takeover_watch(&self) -> Duration {

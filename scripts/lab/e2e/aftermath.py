@@ -69,8 +69,8 @@ def _missed(report, pair):
         report.check("the switch has missed that, and frames get to the station all the same", reached)
         seen = wait_until(outcome, PATIENCE, 0.1) and outcome()
         counts = [sum(map(_announces(station), trunk.recorder.since())) for station in (SILENT, UNWANTED)]
-        # Whether the frame came before the third round depends on how fast this script runs.
-        report.check("it was announced again, and three times one that nobody sends to", counts in ([2, 3], [3, 3]), counts)
+        # Whether the frame came before the third round, and the late round before this count, depends on how fast this script runs.
+        report.check("it was announced again, and three times one that nobody sends to", counts[0] >= 2 and counts[1] >= 3, counts)
         report.check("status says that one station was reached, and counts a frame that came from both sides",
                      seen and (seen.get("reached"), seen.get("duplicates"), seen.get("doubledVids"))
                      == (1, "1", [{"first": VID, "last": VID}]), seen)

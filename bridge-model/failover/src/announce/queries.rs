@@ -46,10 +46,10 @@ impl Queries {
         proxy_queries(MacAddr::new([0x02, 0x53, 0x4c, a, b, c]))
     }
 
-    /// Queues the domains of the VIDs that a round announces as gained. A domain that is queued already keeps its
-    /// position.
+    /// Queues the domains of the VIDs that a round announces as gained, unless it is late. A domain that is queued
+    /// already keeps its position.
     pub fn add(&mut self, site: Site<'_>, round: &Round) {
-        for (gateway, vids) in &round.gained {
+        for (gateway, vids) in round.gained.iter().filter(|_| !round.is_late) {
             for (_, fid) in site.links(gateway, vids) {
                 if self.queued.insert(fid) {
                     self.queue.push_back(fid);

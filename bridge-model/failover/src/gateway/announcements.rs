@@ -19,6 +19,8 @@ pub struct Round {
     pub number: usize,
     /// Whether to skip MACs to which a frame has been sent since the first round.
     pub skips_reached: bool,
+    /// The round follows the watch, for a switch port that discarded the others. It goes only to the trunks.
+    pub is_late: bool,
 }
 
 /// The period in which workers watch for a takeover and its effects.
@@ -126,10 +128,11 @@ impl Gateway {
         }
         let opened = self.take_opened(now);
         self.announce_moved(now, &opened, &Vids::new());
+        self.announce_late(now);
         let Some(mut watch) = self.watch.take_if(|watch| now >= watch.due) else { return };
         let waits = self.timing().announcement_waits();
         let Some(wait) = waits.get(watch.next.number).filter(|_| watch.has_moved()) else {
-            return self.end_watch(now, watch.reported_until);
+            return self.end_watch(now, &watch);
         };
         // Do not announce VIDs that another host forwards by now: that would attract their traffic again.
         vids::keep(&mut watch.next.gained, &self.open_vids(|deadline| deadline > now));
@@ -141,10 +144,25 @@ impl Gateway {
         self.watch = Some(watch);
     }
 
+    fn announce_late(&mut self, now: Duration) {
+        let due = self.late_rounds.iter().take_while(|(due, _)| now >= *due).count();
+        if due == 0 {
+            return;
+        }
+        let mut gained = Vids::new();
+        self.late_rounds.drain(..due).for_each(|(_, vids)| vids::add(&mut gained, &vids));
+        vids::keep(&mut gained, &self.open_vids(|deadline| deadline > now));
+        self.actions.push(Action::Announce(Round { gained, is_late: true, ..Round::default() }));
+    }
+
     /// Concludes the takeover records, and starts a new watch if a later change still needs one. Without it, MAC sync
     /// would delete the MACs that the old forwarder withdraws.
-    fn end_watch(&mut self, now: Duration, reported_until: Duration) {
+    fn end_watch(&mut self, now: Duration, &Watch { ref next, reported_until, .. }: &Watch) {
         self.actions.push(Action::EndWatch);
+        if !next.gained.is_empty() {
+            let due = now + self.timing().late_announcement();
+            self.late_rounds.push((due, next.gained.clone()));
+        }
         if now < reported_until {
             self.actions.push(Action::BeginWatch);
             self.watch = Some(Watch { due: reported_until, reported_until, ..Watch::default() });

@@ -203,6 +203,8 @@ pub struct Gateway {
     /// heard.
     successions: BTreeMap<LeaseId, (Succession, Duration)>,
     watch: Option<announcements::Watch>,
+    /// When each [late round](Round::is_late) is due, and its VIDs.
+    late_rounds: Vec<(Duration, Vids)>,
     actions: Vec<Action>,
 }
 
@@ -246,6 +248,7 @@ impl Gateway {
             stopping: None,
             successions: BTreeMap::new(),
             watch: None,
+            late_rounds: Vec::new(),
             actions: Vec::new(),
         }
     }

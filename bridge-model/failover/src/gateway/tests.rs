@@ -459,6 +459,23 @@ fn takeover_is_reported_once_if_next_assignment_arrives_before_tables_are_compil
 }
 
 #[test]
+fn r6_late_round_covers_only_vlans_that_are_still_forwarded() {
+    for (lease, expected) in [(60, only(10)), (3, Vids::new())] {
+        let mut bench = Bench::leased();
+        bench.set_lease(10, Duration::from_secs(lease));
+        bench.publish();
+        bench.run();
+
+        let times = (0..300).map(|steps| NOW + Duration::from_millis(100) * steps);
+        let actions = times.flat_map(|now| bench.gateway.handle(now, Event::Announce));
+        let late: Vec<_> = actions.skip_while(|one| *one != Action::EndWatch).skip(1).collect();
+
+        let round = Round { gained: expected, is_late: true, ..Round::default() };
+        assert_eq!(late, [Action::Announce(round)]);
+    }
+}
+
+#[test]
 fn r6_vlan_is_announced_once_after_whatever_had_closed_it() {
     let causes: [fn(&mut Bench, bool); 3] = [
         |bench, is_open| bench.set_lease(10, if is_open { LEASE } else { Duration::ZERO }),

@@ -14,6 +14,7 @@ use crate::world::World;
 const RARE: &[(Class, u64)] = &[
     (Class::WitnessDown, 224),
     (Class::Shrinking, 9),
+    (Class::PortAndOther, 26),
     (Class::PortsAndOther, 14),
     (Class::TwoBoxesAndThree, 50),
     (Class::Degraded, 2),

@@ -555,7 +555,7 @@ impl DataPlane {
             let Some(vlan) = fids.iter().position(|one| *one == Some(fid)) else { continue };
             let is_reached = round.number > 0 && self.workers.reached.contains(&(fid, mac));
             let Some(ports) = audience.in_round(round, is_reached) else { continue };
-            if matches!(audience, Audience::Fabric(_)) && !is_reached {
+            if matches!(audience, Audience::Fabric(_)) && !is_reached && !round.is_late {
                 self.workers.reached.remove(&(fid, mac));
             }
             let frame = Frame { vlan, source: mac, destination: BROADCAST, number: 0 };

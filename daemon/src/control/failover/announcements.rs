@@ -107,7 +107,7 @@ impl Announcer {
             self.add(&mut frames, round, |entry| plan.for_lost(entry.fid, entry.bridge_port));
         }
         self.queue(frames);
-        self.queue(self.recent(&plan));
+        self.queue(self.recent(&plan, round));
         self.queries.lock().add(compiled(&site), round);
         self.backlog.lock().time_left(self.shared.now())
     }
@@ -120,7 +120,7 @@ impl Announcer {
             plan.for_gained(entry.fid, entry.bridge_port)
                 .filter(|to| matches!(to, Audience::Tunnels(_)))
         });
-        frames.extend(self.recent(&plan).into_iter().filter(|frame| !frame.is_for_trunk));
+        frames.extend(self.recent(&plan, &round).into_iter().filter(|frame| !frame.is_for_trunk));
         self.queue(frames);
     }
 
@@ -159,11 +159,12 @@ impl Announcer {
 
     /// Returns the frames for the recent MACs that are not in the MAC table. Their end hosts may be gone, so takeover records
     /// do not count them.
-    fn recent(&self, plan: &Plan<'_>) -> Vec<Rarp> {
+    fn recent(&self, plan: &Plan<'_>, round: &Round) -> Vec<Rarp> {
         let recent = Arc::clone(&self.shared.recent_macs.lock());
         let wanted =
             recent.entries().iter().filter_map(|one| Some((one.mac, plan.for_recent(one)?)));
-        let mut wanted: Vec<_> = wanted.collect();
+        let mut wanted: Vec<_> =
+            wanted.filter(|(_, (_, to))| to.in_round(round, false).is_some()).collect();
         let learning = self.shared.learning.lock();
         wanted.retain(|(mac, (fid, _))| learning.learner.get(*fid, *mac).is_none());
         drop(learning);
@@ -189,7 +190,7 @@ impl Announcer {
             if audience.in_round(round, is_reached).is_none() {
                 continue;
             }
-            if matches!(audience, Audience::Fabric(_)) && !is_reached {
+            if matches!(audience, Audience::Fabric(_)) && !is_reached && !round.is_late {
                 monitor.watch_mac(fid, mac);
                 announced.entry(fid).or_default().insert(mac);
             }
