@@ -49,7 +49,7 @@ pub fn start(shared: &Arc<Shared>, cluster: &Cluster, state: &Path) -> io::Resul
         }
         loop {
             let (host, arrivals) = (Arc::clone(&shared), Arc::clone(&arrivals));
-            if let Ok(Some(recent)) = spawn_blocking(move || refresh(&host, &arrivals)).await {
+            if let Ok(recent) = spawn_blocking(move || refresh(&host, &arrivals)).await {
                 // If the writer thread is busy, skip this list: a later one will be written instead.
                 drop(copies.try_send(recent));
             }
@@ -70,19 +70,18 @@ fn siblings<'a>(site: &'a Topology, host: &Name) -> BTreeSet<&'a Name> {
     shared.flat_map(hosts).filter(|one| *one != host).collect()
 }
 
-/// Rebuilds the list of recent MACs. Returns `None` on a host that cannot take over from another.
-fn refresh(shared: &Shared, arrivals: &Arrivals) -> Option<Arc<RecentMacs>> {
+/// Rebuilds the list of recent MACs. A host without siblings adds none, but lets the others expire: a takeover from a
+/// sibling that has just left the site still announces them.
+fn refresh(shared: &Shared, arrivals: &Arrivals) -> Arc<RecentMacs> {
     let site = shared.site();
-    if siblings(&site.topology, &site.view.host).is_empty() {
-        *shared.recent_macs.lock() = Arc::default();
-        return None;
-    }
     let mut seen = arrivals.take().concat();
-    seen.extend(scan(shared));
+    if !siblings(&site.topology, &site.view.host).is_empty() {
+        seen.extend(scan(shared));
+    }
     let known = Arc::clone(&shared.recent_macs.lock());
     let recent = Arc::new(known.merged(shared.now(), &site.topology, seen));
     *shared.recent_macs.lock() = Arc::clone(&recent);
-    Some(recent)
+    recent
 }
 
 fn scan(shared: &Shared) -> Vec<RecentMac> {
