@@ -110,7 +110,8 @@ def send(passages: Sequence[Passage]) -> None:
 
 
 def _datagram(source_port: int) -> bytes:
-    payload = struct.pack("!Q", next(_NUMBERS)).ljust(64, b"\0")
+    # In the place of the VXLAN header, the number 255 would read as a host message, which captures leave out.
+    payload = struct.pack("!Q", next(_NUMBERS)).rjust(64, b"\0")
     udp = struct.pack("!HHHH", source_port, VXLAN_PORT, 8 + len(payload), 0) + payload
     start = struct.pack("!BBHIBB", 0x45, 0, 20 + len(udp), 0, 64, socket.IPPROTO_UDP)
     addresses = socket.inet_aton("192.0.2.1") + socket.inet_aton("192.0.2.2")
