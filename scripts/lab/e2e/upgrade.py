@@ -43,12 +43,16 @@ class Formats:
 
 
 _FORMATS = {"0.1.0": Formats(log=1, heartbeat=2, claims=None), "0.2.0": Formats(log=2, heartbeat=3, claims=None),
-            "0.3.0": Formats(log=3, heartbeat=3, claims=1), "0.4.0": Formats(log=3, heartbeat=3, claims=1)}
+            "0.3.0": Formats(log=3, heartbeat=3, claims=1), "0.4.0": Formats(log=4, heartbeat=3, claims=1)}
 # Changes that need a log version.
 _FEATURES = {
     2: {"slower fail-over timers": {"failover": {"heartbeatInterval": "100ms", "multiplier": 10}},
         "a description": {"bridges": [{"name": "described", "description": "made after the upgrade"}]}},
     3: {"fail-over without a witness": {"gatewayBridges": [{"name": "gw", "mode": "lease", "failoverWithoutWitness": True}]}},
+    4: {"a source guard": {
+        "bridges": [{"name": "guarded"}],
+        "accessPorts": [{"name": "guarded", "bridge": "guarded", "host": COMPUTE, "interface": "guarded",
+                         "sourceGuard": ["192.0.2.1"]}]}},
 }
 # Heartbeat format 2 can name 64 gateway bridges that a host cannot use. These trunks have no interface.
 _SPARE = [f"spare-{number}" for number in range(65)]
