@@ -47,7 +47,8 @@ def run(bench: Bench) -> None:
     after = vm.run(_HOST)
     gateway.check("the host is as it was", after == before, set(after.splitlines()) ^ set(before.splitlines()))
     vm.run("systemctl start sluiced")
-    gateway.check("and the daemon opens all four NICs again", all(each.get("present") for each in gateway.interfaces().values()))
+    present = {name for name, interface in gateway.interfaces().items() if interface.get("present")}
+    gateway.check("and the daemon opens all four NICs again", present == {*_IGB, *_E1000}, present)
 
 
 def _test(vm: Vm, nics: Sequence[str]) -> Done:
