@@ -13,7 +13,7 @@ use failover::gateway::Host;
 use crate::checks::Verdict;
 use crate::cluster::ORIGINAL;
 use crate::data_plane::DataPlane;
-use crate::faults::{Class, Kind};
+use crate::faults::{Class, Kind, SILENT};
 use crate::site::{self, Arbitration, HOSTS, Layout, VOTERS};
 use crate::support::MS;
 use crate::world::{SimEvent, World};
@@ -138,9 +138,13 @@ impl World {
         let is_backup = |one: &usize| {
             self.has_trunk(*one) && !self.is_drained(*one) && (!is_probed || works(one))
         };
-        // Only a working trunk can show that the frames of a forwarder, which still receives, do not arrive.
+        // Only a working trunk can show that a forwarder is mute, or that a VLAN is missing and not just idle.
+        let is_alone = |one| gateways().all(|other| other == one || self.has(other, &SILENT));
+        let hides_loss = |one| {
+            self.has(one, &[Kind::PortMute]) || self.has(one, &[Kind::Pruned]) && is_alone(one)
+        };
         let is_hidden = !gateways().any(|one| works(&one))
-            && gateways().any(|one| self.forwards(one, vlan) && self.has(one, &[Kind::PortMute]));
+            && gateways().any(|one| self.forwards(one, vlan) && hides_loss(one));
         let is_visible = is_probed && !is_hidden;
         match verdict.state {
             VlanState::Down => is_seen_working.then_some("false alarm"),
