@@ -4,7 +4,7 @@ use bridge_model::compile::{Link, ReservedAction};
 use bridge_model::types::InterfaceId;
 use failover::claims::Source;
 
-use super::protocol::Bpdu;
+use super::protocol::BpduFrame;
 use super::{DIRECT, Event, Payload};
 use crate::faults::Kind;
 use crate::process::Task;
@@ -105,22 +105,25 @@ impl World {
                 Source::Trunk(site::trunk_on(host, interface), site::vids()[vlan]),
                 claim,
             ),
-            Payload::Bpdu(tree, bpdu) => return self.relay(host, interface, tree, bpdu),
+            Payload::Bpdu(bpdu) => return self.relay(host, interface, bpdu),
         };
         self.run_task(host, None, task);
     }
 
-    fn relay(&mut self, host: usize, interface: InterfaceId, tree: usize, bpdu: Bpdu) {
+    fn relay(&mut self, host: usize, interface: InterfaceId, bpdu: BpduFrame) {
         let image = std::rc::Rc::clone(&self.data_plane(host).unwrap().workers.images[0]);
         let Some(table) = image.tables.interfaces.get(interface.index()).map(|one| &one.reserved)
         else {
             return;
         };
-        let vid = self.setup().is_per_vlan.then(|| site::vids()[tree]);
+        let vid = match bpdu {
+            BpduFrame::Single(tree, _) if self.setup().is_per_vlan => Some(site::vids()[tree]),
+            _ => None,
+        };
         let action = if vid.is_some() { table.pvst } else { table.link_local[0] };
         for to in table.relay.iter().filter(|_| matches!(action, ReservedAction::Relay(_))) {
             if vid.is_none_or(|vid| to.vids.contains(vid)) {
-                self.leave_host(host, to.interface, Payload::Bpdu(tree, bpdu));
+                self.leave_host(host, to.interface, Payload::Bpdu(bpdu));
             }
         }
         if matches!(action, ReservedAction::Relay(Some(_)) | ReservedAction::Consume(_)) {

@@ -17,10 +17,12 @@ impl Plan {
 }
 
 pub(crate) fn write_faults(plan: &mut Plan, seed: u64, random: &mut Random) {
+    let version = random.pick(&[Version::Classic, Version::Rapid]);
     plan.tree = Some(Setup {
-        version: random.pick(&[Version::Classic, Version::Rapid]),
+        version,
         root: random.pick(&[0, 1]),
         is_per_vlan: seed % 3 == 1,
+        is_mstp: seed % 6 == 1 && version == Version::Rapid,
         // With the last costs the tree prefers the gateways to the direct cable.
         costs: random.pick(&[[2, 3, 1], [3, 2, 1], [1, 2, 3]]),
     });

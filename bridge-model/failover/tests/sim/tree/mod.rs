@@ -15,7 +15,7 @@ use bridge_model::types::InterfaceId;
 use failover::probing::Probe;
 
 pub(crate) use self::faults::write_faults;
-use self::protocol::Bpdu;
+use self::protocol::BpduFrame;
 pub(crate) use self::switches::{Setup, Switches};
 pub(crate) use self::transit::TransitThread;
 use crate::site::WITNESS;
@@ -27,11 +27,11 @@ const DIRECT: usize = 2;
 /// The location index of each switch's servers. The witness has no VMs, so its index is free.
 const SERVERS: [usize; 2] = [FABRIC, WITNESS];
 
-/// A frame on a cable. BPDUs and claims come with the index of their tree or VLAN.
+/// A frame on a cable. A claim comes with the index of its VLAN.
 #[derive(Clone, Debug)]
 pub(crate) enum Payload {
     Data(Frame),
-    Bpdu(usize, Bpdu),
+    Bpdu(BpduFrame),
     Probe(Probe),
     Claim(usize, Rc<[u8]>),
 }

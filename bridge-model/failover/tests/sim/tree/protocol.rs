@@ -66,10 +66,30 @@ pub(crate) struct Bpdu {
     has_changed: bool,
 }
 
-impl Bpdu {
+/// A BPDU on a cable.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum BpduFrame {
+    /// The BPDU of the tree with this index.
+    Single(usize, Bpdu),
+    /// MSTP sends the common tree and the instance together, whichever has news.
+    Multiple([Bpdu; 2]),
+}
+
+impl BpduFrame {
     /// Encodes the frame, with a `vid` as PVST+.
     pub(crate) fn to_bytes(self, version: Version, vid: Option<VlanId>) -> Vec<u8> {
-        let (source, message) = ([2, 0, 0, 0, 1, 0], self.message(version));
+        let message = match self {
+            Self::Single(_, bpdu) => bpdu.message(version),
+            Self::Multiple([common, instance]) => {
+                let mut message = common.message(version);
+                message[2] = 3;
+                // The length of the region's 64 bytes and one record. Of these, a gateway reads only the flags.
+                message.extend([0, 80].into_iter().chain([0; 64]));
+                message.extend([instance.message(version)[4]].into_iter().chain([0; 15]));
+                message
+            }
+        };
+        let source = [2, 0, 0, 0, 1, 0];
         let len = u8::try_from(message.len()).unwrap();
         match vid.map(|vid| vid.get().to_be_bytes()) {
             None => {
@@ -81,6 +101,12 @@ impl Bpdu {
                 [&[1, 0, 0x0c, 0xcc, 0xcc, 0xcd][..], &source, &snap, &message].concat()
             }
         }
+    }
+}
+
+impl Bpdu {
+    pub(crate) fn is_enabled(self) -> bool {
+        self.role != Role::Disabled
     }
 
     fn message(self, version: Version) -> Vec<u8> {
@@ -236,12 +262,17 @@ impl Instance {
     }
 
     fn transmit(&mut self, now: u64, at: usize) -> Option<Bpdu> {
-        let (vector, port) = (self.offer(at), &mut self.ports[at]);
-        let has_changed = now < port.changed_until;
-        let is_due = now >= port.next_hello && (port.role == Role::Designated || has_changed);
+        let (bpdu, port) = (self.bpdu(now, at), &mut self.ports[at]);
+        let is_due = now >= port.next_hello && (port.role == Role::Designated || bpdu.has_changed);
         (std::mem::take(&mut port.must_answer) || is_due).then(|| {
             port.next_hello = now + HELLO;
-            Bpdu { vector, role: port.role, state: port.state, has_changed }
+            bpdu
         })
+    }
+
+    /// The BPDU that a port would send now.
+    pub(crate) fn bpdu(&self, now: u64, at: usize) -> Bpdu {
+        let Port { role, state, changed_until, .. } = self.ports[at];
+        Bpdu { vector: self.offer(at), role, state, has_changed: now < changed_until }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::protocol::{Instance, PORTS, State, Version};
+use super::protocol::{BpduFrame, Instance, PORTS, State, Version};
 use super::{Event, Payload, SERVERS};
 use crate::site;
 use crate::support::MS;
@@ -20,6 +20,8 @@ pub(crate) struct Setup {
     pub(super) root: usize,
     /// The second VLAN has a tree of its own, with the other switch as its root.
     pub(super) is_per_vlan: bool,
+    /// The two trees are those of an MSTP region instead of PVST+.
+    pub(super) is_mstp: bool,
     pub(super) costs: [u32; PORTS],
 }
 
@@ -36,7 +38,7 @@ pub(crate) struct Switches {
 }
 
 impl Switches {
-    pub(crate) fn new(Setup { version, root, is_per_vlan, costs }: Setup) -> Self {
+    pub(crate) fn new(Setup { version, root, is_per_vlan, costs, .. }: Setup) -> Self {
         let tree =
             |tree| [0, 1].map(|at| Instance::new(version, 1 + (at ^ root ^ tree) as u64, costs));
         Self { trees: (0..=usize::from(is_per_vlan)).map(tree).collect(), ..Self::default() }
@@ -82,14 +84,28 @@ impl World {
         }
         for (port, bpdu) in bpdus.into_iter().enumerate() {
             if let Some(bpdu) = bpdu {
-                self.leave_switch(switch, port, Payload::Bpdu(tree, bpdu));
+                let of_tree = |tree: usize| self.switches.trees[tree][switch].bpdu(self.now, port);
+                let frame = if self.setup().is_mstp {
+                    BpduFrame::Multiple([0, 1].map(of_tree))
+                } else {
+                    BpduFrame::Single(tree, bpdu)
+                };
+                self.leave_switch(switch, port, Payload::Bpdu(frame));
             }
         }
     }
 
     pub(super) fn reach_switch(&mut self, switch: usize, from: usize, payload: &Payload) {
         let (vlan, frame) = match *payload {
-            Payload::Bpdu(tree, bpdu) => {
+            Payload::Bpdu(BpduFrame::Multiple(bpdus)) => {
+                for (tree, bpdu) in self.switches.trees.iter_mut().zip(bpdus) {
+                    if bpdu.is_enabled() {
+                        tree[switch].receive(self.now, from, bpdu);
+                    }
+                }
+                return (0..2).for_each(|tree| self.step(switch, tree));
+            }
+            Payload::Bpdu(BpduFrame::Single(tree, bpdu)) => {
                 self.switches.trees[tree][switch].receive(self.now, from, bpdu);
                 return self.step(switch, tree);
             }
