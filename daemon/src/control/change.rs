@@ -47,8 +47,7 @@ impl Control {
         let differences = running.topology.diff(site).len();
         if differences == 0 && running.revision == revision && self.publisher.is_numbered(&running)
         {
-            // On a first start with an empty site and an empty site file, the file has not yet been recorded as a copy.
-            self.site_file.copy_first(text);
+            self.site_file.copy_if_unrecorded(text);
             return Ok(());
         }
         if differences == 0 {

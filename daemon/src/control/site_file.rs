@@ -149,6 +149,10 @@ impl SiteFile {
         self.copier().adopt(running, text);
     }
 
+    fn is_in_force(&self) -> bool {
+        self.shared.observed.lock().file == FileState::InForce
+    }
+
     fn is_refused(&self) -> bool {
         matches!(self.shared.observed.lock().file, FileState::Refused(_))
     }
@@ -172,9 +176,7 @@ impl SiteFile {
     fn protect_edit(&mut self, site: &Topology) -> Result<(), Failure> {
         let Some(stamp) = self.store.stamp() else { return self.copier().protect_edit(site) };
         let is_known = self.unedited == Some(stamp) || self.store.wrote(stamp);
-        if is_known && self.shared.observed.lock().file == FileState::InForce
-            || self.copier().is_loaded()
-        {
+        if is_known && self.is_in_force() || self.copier().is_loaded() {
             self.unedited = Some(stamp);
             return Ok(());
         }

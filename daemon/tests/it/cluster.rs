@@ -167,6 +167,18 @@ fn change_via_any_member_reaches_all_workers_and_site_files() {
 }
 
 #[test]
+fn member_that_joins_without_a_revision_reaches_the_reuse_marker() {
+    enter_new_namespaces();
+    let hosts = start_cluster(SITE, false);
+
+    wait_for("the marker to name both peers", || {
+        let marker = fs::read_to_string(hosts[0].gateway.path("state/reuse")).ok()?;
+        marker.ends_with(" gw-b gw-c\n").then_some(())
+    });
+    stop(hosts);
+}
+
+#[test]
 fn leader_failure_loses_no_frames_and_the_new_leader_accepts_changes() {
     enter_new_namespaces();
     let mut hosts = start_cluster(SITE, false);

@@ -100,11 +100,12 @@ impl SiteFileDriver {
         self.thread.thread().unpark();
     }
 
-    /// Writes the running site to the site file, but only if the file has never matched a revision.
-    pub(in crate::control) fn copy_first(&self, text: Option<&SiteSource>) {
+    /// Copies the unchanged running site if the file has never matched a revision, or if the reuse marker beside it is
+    /// outdated: a member joins without a revision.
+    pub(in crate::control) fn copy_if_unrecorded(&self, text: Option<&SiteSource>) {
         let schedule = self.schedule(text);
         self.submit_unless_slow(move |file| {
-            if !file.was_copy() {
+            if !file.was_copy() || file.is_in_force() && !file.store.is_reuse_marker_stored() {
                 schedule(file);
             }
         });

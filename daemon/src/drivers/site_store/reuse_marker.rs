@@ -53,6 +53,12 @@ impl SiteStore {
         self.reuse.wanted.lock().clone()
     }
 
+    /// Whether the disk has the most recently set marker. Waits for a write in progress.
+    pub fn is_reuse_marker_stored(&self) -> bool {
+        let wanted = self.reuse_marker();
+        *self.reuse.stored.lock() == wanted
+    }
+
     /// Sets the marker that is stored with the next copy of the site.
     pub fn set_reuse_marker(&self, marker: &Marker) {
         self.reuse.wanted.lock().clone_from(marker);
