@@ -11,7 +11,7 @@ use proto::failure::Failure;
 use wire::bfd::State;
 
 use super::Control;
-use crate::drivers::protocols::Report;
+use crate::drivers::protocols::{Report, RevisionNotice};
 use crate::state::Shared;
 use crate::state::conditions::{Condition, Reason};
 
@@ -140,7 +140,8 @@ impl Control {
         let audience = self.reuse.ledger.audience();
         if self.reuse.announced != running || !Arc::ptr_eq(&self.reuse.audience, audience) {
             (self.reuse.announced, self.reuse.audience) = (running, Arc::clone(audience));
-            self.protocol.announce_revision(running, Arc::clone(audience));
+            let (_, revision) = running.unwrap_or_default();
+            self.protocol.announce_revision(RevisionNotice::new(&self.reuse.ledger, revision));
         }
         if now >= self.reuse.described + REFRESH_INTERVAL {
             self.reuse.described = now;

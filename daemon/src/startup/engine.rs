@@ -363,8 +363,15 @@ fn assemble(
     let learn = mac_learning::spawn(&shared, &runtime.plan).map_err(|why| error(&why))?;
     let run = Run::new(Duration::from_millis(clock.wall().0), random_seed()?);
     let leases = Arc::new(LeaseKeeper::new(&shared, run, ticks_per_second));
-    let protocol =
-        spawn_protocols(&shared, node, &leases, &links, spawned.protocols, spawned.originators)?;
+    let protocol = spawn_protocols(
+        &shared,
+        node,
+        &store,
+        &leases,
+        &links,
+        spawned.protocols,
+        spawned.originators,
+    )?;
     let protection =
         PortProtection::new(Arc::clone(&shared), random_seed()?, random()?, compiled.watched);
     let (control, thread) = control::spawn(Parts {
@@ -432,6 +439,7 @@ fn install(learner: &mut Learner, image: &Arc<Image>, compiled: &Compiled, now: 
 fn spawn_protocols(
     shared: &Shared,
     node: &NodeFile,
+    store: &SiteStore,
     leases: &Arc<LeaseKeeper>,
     links: &Links,
     rings: Vec<rtrb::Consumer<fwd::ProtocolFrame>>,
@@ -449,6 +457,7 @@ fn spawn_protocols(
         announcement_pace: Duration::from_secs(1) / node.announce_rate,
         facts: Facts::new((&site.tables, site.epoch), &site.slots, BTreeSet::new())
             .suppressing(&Domains::of(&site.topology, &site.tables, &site.numbering)),
+        revision: protocols::RevisionNotice::new(&store.reuse_marker().into(), shared.programmed()),
         leases: Arc::clone(leases),
         board: Arc::clone(&shared.protocols),
         requests: Arc::clone(&shared.suppression),

@@ -33,6 +33,7 @@ use std::time::Duration;
 use bridge_model::compile::{FloodGroups, LagTable, Link, SwitchoverTable, Tables, UnderlayTable};
 use bridge_model::lacp::RemoteLagState;
 use bridge_model::replicated::ClusterId;
+use bridge_model::reuse::Ledger;
 use bridge_model::types::{
     BridgePortId, Epoch, Fid, InterfaceId, MacAddr, Name, PortId, Revision, SharedMap,
 };
@@ -151,8 +152,8 @@ enum Order {
     Site(Box<Facts>),
     /// All workers run the tables of the newest site.
     Runs,
-    /// Set the trailer that is appended to BFD packets to announce this host's revision to these hosts.
-    Trailer(Option<Trailer>, Arc<BTreeSet<Name>>),
+    /// Set the trailer that is appended to BFD packets to announce this host's revision.
+    Trailer(RevisionNotice),
     /// Send these frames, each to a bridge port.
     Announce(Vec<Announcement>),
     /// Send these frames unchanged. On a LAG, any distributing member may be used.
@@ -231,6 +232,21 @@ pub enum MemberChange {
     Left(Option<WhyNot>),
 }
 
+/// The site revision that this host names in its BFD packets.
+#[derive(Debug)]
+pub struct RevisionNotice {
+    trailer: Option<Trailer>,
+    audience: Arc<BTreeSet<Name>>,
+}
+
+impl RevisionNotice {
+    /// Names `revision` of the ledger's cluster to the ledger's audience.
+    pub fn new(ledger: &Ledger, Revision(revision): Revision) -> Self {
+        let trailer = ledger.cluster().map(|ClusterId(cluster)| Trailer { cluster, revision });
+        Self { trailer, audience: Arc::clone(ledger.audience()) }
+    }
+}
+
 /// Inputs for starting the protocol thread.
 #[derive(Debug)]
 pub struct Parts {
@@ -249,6 +265,8 @@ pub struct Parts {
     pub announcement_pace: Duration,
     /// The site in force.
     pub facts: Facts,
+    /// Needed from the first packet on: a peer admits a host that names no cluster, as older releases do.
+    pub revision: RevisionNotice,
     /// The fail-over state, through which switchover messages are exchanged with other hosts.
     pub leases: Arc<LeaseKeeper>,
     /// Shared slot in which the thread publishes its state for readers.
@@ -314,15 +332,9 @@ impl ProtocolHandle {
         self.orders.put(Order::Runs);
     }
 
-    /// Sets the site revision that this host announces in its BFD packets to `audience`. Does not block.
-    pub fn announce_revision(
-        &self,
-        runs: Option<(ClusterId, Revision)>,
-        audience: Arc<BTreeSet<Name>>,
-    ) {
-        let trailer =
-            runs.map(|(ClusterId(cluster), Revision(revision))| Trailer { cluster, revision });
-        self.orders.put(Order::Trailer(trailer, audience));
+    /// Sets the site revision that this host announces in its BFD packets. Does not block.
+    pub fn announce_revision(&self, notice: RevisionNotice) {
+        self.orders.put(Order::Trailer(notice));
     }
 
     /// Returns a function with which any thread can queue paced announcements. It does not block.

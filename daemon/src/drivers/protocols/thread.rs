@@ -45,7 +45,7 @@ pub(super) struct Thread {
     suppression: Suppression,
     pub(super) facts: Facts,
     links: Links,
-    live: Arc<LiveState>,
+    pub(super) live: Arc<LiveState>,
     rings: Vec<Consumer<ProtocolFrame>>,
     pub(super) transmitter: Transmitter,
     orders: Arc<Inbox<Order>>,
@@ -81,6 +81,7 @@ impl Thread {
             originators,
             announcement_pace,
             facts,
+            revision,
             leases,
             board,
             requests,
@@ -112,6 +113,7 @@ impl Thread {
             published: Duration::ZERO,
             expired: Duration::ZERO,
         };
+        thread.underlay.machine.set_trailer(revision.trailer, revision.audience);
         thread.install(facts);
         thread
     }
@@ -158,7 +160,9 @@ impl Thread {
                     newest = Some(facts);
                 }
                 Order::Runs => runs = true,
-                Order::Trailer(trailer, to) => self.underlay.machine.set_trailer(trailer, to),
+                Order::Trailer(notice) => {
+                    self.underlay.machine.set_trailer(notice.trailer, notice.audience);
+                }
                 Order::Announce(frames) => self.transmitter.announcements.extend(frames),
                 Order::Probe(frames) => self.probe(frames),
                 Order::Send(frames) => {
