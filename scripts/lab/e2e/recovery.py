@@ -1,9 +1,12 @@
 """From bare hosts back to a pair, by the commands of docs/operate/recovery.md."""
 
+import contextlib
 import json
 import re
+import socket
 from pathlib import Path
 
+from ..capture import Port
 from ..netns import LabError, wait_until
 from ..parts import Part, Tier
 from .pair import COMPUTE, GATEWAYS, WITNESS
@@ -13,6 +16,7 @@ PART = Part(tier=Tier.CI)
 _PAGE = Path(__file__).parents[3] / "docs/operate/recovery.md"
 _FIRST = GATEWAYS[0]
 _HOSTS = {"gw-a": _FIRST, "gw-b": GATEWAYS[1], "w1": WITNESS, "node-1": COMPUTE}
+_BFD_PORTS = {port.to_bytes(2, "big") for port in (3784, 4784)}
 # Release 0.3.0 accepted these objects, so an export may have them.
 _EXPOSED = {"bridges": [{"name": "pipe", "transparent": True}],
             "accessPorts": [{"name": "pipe", "bridge": "pipe", "host": _FIRST, "interface": "trunk"}]}
@@ -42,14 +46,41 @@ def run(report):
         plug = rack.unplug(_FIRST)
         rack.check("the new pair fails over", rack.forwards_all(GATEWAYS[1]))
         plug()
+        _old_disk(rack, old_disk)
+        _recent_macs(rack)
 
-        rack.kill(COMPUTE)
-        for name in GATEWAYS:
-            rack.gateways[name].wait_reason("TUNNEL_DOWN", seconds=PATIENCE)
-        rack.disks[COMPUTE].restore(old_disk.folder)
+
+def _lose_compute_host(rack):
+    rack.kill(COMPUTE)
+    for name in GATEWAYS:
+        rack.gateways[name].wait_reason("TUNNEL_DOWN", seconds=PATIENCE)
+
+
+def _old_disk(rack, snapshot):
+    _lose_compute_host(rack)
+    rack.disks[COMPUTE].restore(snapshot.folder)
+    with contextlib.closing(Port(rack.fabric.space, COMPUTE)) as uplink:
         rack.boot(COMPUTE)
         rack.check("a disk of the lost cluster, from before two tenants swapped VNIs, joins no tenants, and status says so",
                    wait_until(lambda: "another cluster" in str(rack.messages(_FIRST, "REUSE_WAITING")), PATIENCE, 0.3))
+        packets = [frame.payload for frame in uplink.recorder.since()]
+    bfd = [one for one in packets if one.startswith(b"\x45") and one[9] == socket.IPPROTO_UDP and one[22:24] in _BFD_PORTS]
+    rack.check("it names its cluster from its first BFD packet on", bfd and all(b"SLrv" in one for one in bfd))
+
+
+def _recent_macs(rack):
+    """Without the compute host, no MAC table has the VMs."""
+    def vms(name):
+        macs = rack.gateways[name].read("macs", check=False, recent="true").get("macs", [])
+        return {(one["bridge"], one["mac"]) for one in macs if "vid" not in one}
+
+    _lose_compute_host(rack)
+    second, known = GATEWAYS[1], vms(_FIRST)
+    rack.kill(second)
+    Path(rack.gateways[second].path("state/recent-macs")).unlink()
+    rack.boot(second)
+    rack.check("a gateway without recent MACs gets those of its sibling",
+               known and wait_until(lambda: vms(second) >= known, PATIENCE, 0.3))
 
 
 def _site(rack):
