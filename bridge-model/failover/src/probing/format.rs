@@ -19,7 +19,7 @@
 //! | 8, 8 | the sender's run and round |
 //! | 8, 8 | run and round of the receiver's last report |
 //! | 1 | [`Hearing`]: 0 unsure, 1 yes, 2 no |
-//! | 1 | flags: 1 receives, 2 sees floods, 4 withdrawn, 8 reads both bitmaps, 16 the signals are claims |
+//! | 1 | flags: 1 receives, 2 sees floods, 4 withdrawn, 8 reads both bitmaps, 16 the signals are claims, 32 BPDUs have ceased |
 //! | 0, 512 or 1024 | [`VlanReport`]: a bit for each VID, least significant first, in up to two bitmaps. Set in the first: lacking; in the second: unheard; in both: withdrawn |
 //! | 16 | HMAC-SHA256 over all before it, first half |
 
@@ -46,6 +46,7 @@ const SEES_FLOODS: u8 = 2;
 const WITHDRAWN: u8 = 4;
 const BOTH_BITMAPS: u8 = 8;
 const BY_CLAIMS: u8 = 16;
+const LOST_BPDUS: u8 = 32;
 
 /// Identifies the round in which a message was sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -90,6 +91,8 @@ pub struct Evidence {
     /// The other trunk does not receive this trunk's probes, and this trunk has recently received a flooded frame that
     /// should have reached both.
     pub sees_floods: bool,
+    /// BPDUs have ceased. Some port of a cable always sends them, so this trunk cannot receive.
+    pub has_lost_bpdus: bool,
 }
 
 /// The report that one trunk sends to another in each round. It also proves that the round's probes were sent.
@@ -199,6 +202,7 @@ impl Report {
         bytes.push(
             flag(evidence.receives, RECEIVES)
                 | flag(evidence.sees_floods, SEES_FLOODS)
+                | flag(evidence.has_lost_bpdus, LOST_BPDUS)
                 | flag(self.is_withdrawn, WITHDRAWN)
                 | flag(self.reads_both_bitmaps, BOTH_BITMAPS)
                 | flag(self.signal == Signal::Claims, BY_CLAIMS),
@@ -216,6 +220,7 @@ impl Report {
             hearing: *[Hearing::Unsure, Hearing::Yes, Hearing::No].get(usize::from(hearing))?,
             receives: flags & RECEIVES != 0,
             sees_floods: flags & SEES_FLOODS != 0,
+            has_lost_bpdus: flags & LOST_BPDUS != 0,
         };
         Some(Self {
             from: NameHash(word(body, 5)?),
@@ -292,7 +297,12 @@ mod tests {
                 to: NameHash(2),
                 stamp,
                 echo,
-                evidence: Evidence { hearing, receives, sees_floods: !receives },
+                evidence: Evidence {
+                    hearing,
+                    receives,
+                    sees_floods: !receives,
+                    has_lost_bpdus: receives,
+                },
                 is_withdrawn: hearing == Hearing::Unsure,
                 reads_both_bitmaps: receives,
                 signal: if receives { Signal::Claims } else { Signal::Probes },

@@ -49,10 +49,14 @@ impl Finding {
             (Hearing::Unsure, _) | (_, Hearing::Unsure) => return None,
             (Hearing::Yes, Hearing::Yes) => Self::Passing,
             (Hearing::Yes, Hearing::No) if there.receives => Self::Here(Fault::Mute),
-            (Hearing::Yes, Hearing::No) if here.sees_floods => Self::There(Fault::Deaf),
+            (Hearing::Yes, Hearing::No) if here.sees_floods || there.has_lost_bpdus => {
+                Self::There(Fault::Deaf)
+            }
             (Hearing::Yes, Hearing::No) => Self::Unclear(Direction::Outward),
             (Hearing::No, Hearing::Yes) if here.receives => Self::There(Fault::Mute),
-            (Hearing::No, Hearing::Yes) if there.sees_floods => Self::Here(Fault::Deaf),
+            (Hearing::No, Hearing::Yes) if there.sees_floods || here.has_lost_bpdus => {
+                Self::Here(Fault::Deaf)
+            }
             (Hearing::No, Hearing::Yes) => Self::Unclear(Direction::Inward),
             (Hearing::No, Hearing::No) => match (here.receives, there.receives) {
                 (false, true) => Self::Here(Fault::Dead),
@@ -70,7 +74,6 @@ pub(super) struct Intake {
     pub(super) has_data: bool,
     /// This host may itself have dropped probes.
     pub(super) is_overrun: bool,
-    /// BPDUs have ceased. Some port of a cable always sends them, so the endpoint cannot receive.
     pub(super) has_lost_bpdus: bool,
 }
 
@@ -292,9 +295,9 @@ impl Path {
         } else if has_report && !intake.is_overrun {
             session.record_miss();
         }
-        session.update_evidence(now, timing);
+        session.update_evidence(now, timing, intake);
         if has_report {
-            session.update_finding(intake);
+            session.update_finding();
         }
         if intake.is_overrun || session.evidence.hearing != Hearing::Yes {
             self.vlans.restart();
@@ -302,8 +305,12 @@ impl Path {
     }
 }
 
-const NO_EVIDENCE: Evidence =
-    Evidence { hearing: Hearing::Unsure, receives: false, sees_floods: false };
+const NO_EVIDENCE: Evidence = Evidence {
+    hearing: Hearing::Unsure,
+    receives: false,
+    sees_floods: false,
+    has_lost_bpdus: false,
+};
 
 impl Session {
     fn new(report: Report, grace: usize) -> Self {
@@ -341,7 +348,7 @@ impl Session {
         }
     }
 
-    fn update_evidence(&mut self, now: Duration, timing: &Timing) {
+    fn update_evidence(&mut self, now: Duration, timing: &Timing, intake: Intake) {
         if self.report.evidence.hearing != Hearing::No {
             self.flooded_at = None;
         }
@@ -356,6 +363,7 @@ impl Session {
             // `sees_floods` expires in half the time of `receives`. For a flood that reached both trunks it must expire
             // first, or the peer would wrongly be found unable to receive.
             sees_floods: self.flooded_at.is_some_and(|at| now < at + memory / 2),
+            has_lost_bpdus: intake.has_lost_bpdus,
         };
         if self.hearings() == [Hearing::Yes; 2] {
             // The peer's last signal, and its word on this end's, are each some rounds old.
@@ -364,13 +372,8 @@ impl Session {
         }
     }
 
-    fn update_finding(&mut self, intake: Intake) {
-        let candidate = match Finding::of(self.evidence, self.report.evidence) {
-            Some(Finding::Unclear(Direction::Inward)) if intake.has_lost_bpdus => {
-                Some(Finding::Here(Fault::Deaf))
-            }
-            other => other,
-        };
+    fn update_finding(&mut self) {
+        let candidate = Finding::of(self.evidence, self.report.evidence);
         let is_same = std::mem::replace(&mut self.candidate, candidate) == candidate;
         self.support = if is_same { self.support.saturating_add(1) } else { 1 };
         if let Some(finding) = candidate.filter(|_| self.support >= CONFIRMED) {

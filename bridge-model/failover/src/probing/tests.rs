@@ -419,6 +419,20 @@ fn r8_ceased_bpdus_show_that_a_trunk_does_not_receive() {
 }
 
 #[test]
+fn r8_withdrawn_trunk_returns_when_the_bpdus_of_its_peer_cease() {
+    let mut bench = Bench { traffic: Some(frames(false)), ..tree(&[0, 1]) };
+    bench.ports[1].fault = Some(Fault::Dead);
+    bench.run(2 * SECOND);
+    assert!(bench.is_withdrawn(1));
+
+    bench.probers[0].handle(bench.now, Event::Bpdu(&trunk(0)));
+    (bench.ports[0].fault, bench.ports[1].fault) = (Some(Fault::Deaf), None);
+    bench.run(12 * SECOND);
+
+    assert_eq!([0, 1].map(|at| bench.is_withdrawn(at)), [true, false]);
+}
+
+#[test]
 fn r8_trunk_with_one_working_vlan_of_many_is_not_withdrawn() {
     let mut bench = Bench::new(&[0, 1, 2], 300);
     bench.ports[2].pruned = (1..=300).filter(|number| *number != 290).map(vid).collect();
@@ -444,7 +458,12 @@ fn r8_stale_probes_and_reports_are_ignored() {
             to,
             stamp: Stamp { round, ..stamp },
             echo,
-            evidence: Evidence { hearing: Hearing::No, receives: true, sees_floods: false },
+            evidence: Evidence {
+                hearing: Hearing::No,
+                receives: true,
+                sees_floods: false,
+                has_lost_bpdus: false,
+            },
             is_withdrawn: false,
             signal: Signal::Probes,
             reads_both_bitmaps: true,
