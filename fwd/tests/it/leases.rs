@@ -137,7 +137,7 @@ fn l2_lease_expiry_blocks_only_trunk_vlans_on_a_shared_interface() {
     assert_eq!(seen.sent[0], (SHARED, lldp));
     assert_eq!(sorted(&seen), [(SHARED, None), all[0], all[2], all[3]]);
     assert_eq!(seen.dropped, [STANDBY]);
-    assert_eq!(bench.counters.snapshot().port(t0).drops[STANDBY.index()], 1);
+    assert_eq!(bench.counters.snapshot().port(t0).drops[STANDBY.index()], 0, "t0 received nothing");
 }
 
 #[test]

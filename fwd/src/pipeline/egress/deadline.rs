@@ -10,7 +10,7 @@ use bridge_model::catalog::reason::DropReason;
 use bridge_model::types::InterfaceId;
 
 use super::{Egress, Origin};
-use crate::counters::TxMeta;
+use crate::counters::{PortSlot, TxMeta};
 use crate::frame::{Frame, Io};
 use crate::live::{Lease, LiveState, NO_LEASE};
 
@@ -97,7 +97,8 @@ impl<F: Frame> Egress<F> {
             (std::mem::take(&mut tx_buffer.data.frames), tx_buffer.data.tx_metas);
         for (frame, tx_meta) in frames.into_iter().zip(tx_metas) {
             if self.deadline.must_drop(tx_meta, now) {
-                let origin = Origin { interface, port: tx_meta.port(), now };
+                // Count for no port: continuity checks take a trunk's `trunk_standby` as proof that it receives.
+                let origin = Origin { interface, port: PortSlot::UNATTRIBUTED, now };
                 self.drop(io, frame, DropReason::TrunkStandby, origin);
             } else if let Some(tx_buffer) = self.tx_buffers.get_mut(interface.index()) {
                 Self::put(&mut tx_buffer.data, frame, tx_meta);
