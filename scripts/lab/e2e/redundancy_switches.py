@@ -88,7 +88,8 @@ class Watch:
 
     def judge(self, title: str, own_seconds: float, is_over: Callable[[float], bool]) -> None:
         """Watches until traffic is steady and `is_over(seconds since the start)`."""
-        rack = self._rack
+        # Nobody has read status during the fault or repair itself, which may be a boot of many seconds.
+        rack, self._true_at = self._rack, time.monotonic()
         returns = wait_until(lambda: self._is_steady() and is_over(time.monotonic() - self._began), 2 * PATIENCE, 0.25)
         gap = max(rack.streams.outcome(way, self._first).gap_ms for way in self._ways) / 1000
         limit = own_seconds + _MARGIN_SECONDS
