@@ -363,15 +363,8 @@ fn assemble(
     let learn = mac_learning::spawn(&shared, &runtime.plan).map_err(|why| error(&why))?;
     let run = Run::new(Duration::from_millis(clock.wall().0), random_seed()?);
     let leases = Arc::new(LeaseKeeper::new(&shared, run, ticks_per_second));
-    let protocol = spawn_protocols(
-        &shared,
-        node,
-        &store,
-        &leases,
-        &links,
-        spawned.protocols,
-        spawned.originators,
-    )?;
+    let rings = (spawned.protocols, spawned.originators);
+    let protocol = spawn_protocols(&shared, node, &store, &leases, &links, rings)?;
     let protection =
         PortProtection::new(Arc::clone(&shared), random_seed()?, random()?, compiled.watched);
     let (control, thread) = control::spawn(Parts {
@@ -442,8 +435,7 @@ fn spawn_protocols(
     store: &SiteStore,
     leases: &Arc<LeaseKeeper>,
     links: &Links,
-    rings: Vec<rtrb::Consumer<fwd::ProtocolFrame>>,
-    originators: Vec<fwd_worker::Originator>,
+    (rings, originators): (Vec<rtrb::Consumer<fwd::ProtocolFrame>>, Vec<fwd_worker::Originator>),
 ) -> Result<ProtocolHandle, FatalError> {
     let site = shared.site();
     let live = Arc::clone(shared.learning.lock().learner.live());
