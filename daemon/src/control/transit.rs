@@ -98,7 +98,6 @@ impl Control {
                         keeper.send_underlay(to, hello.to_bytes());
                     }
                 }
-                Action::Flush(name) => flushes.push(Scope::GatewayBridge { name, vid: None }),
                 Action::Rerouted(name) => {
                     if let Some((_, why)) =
                         self.transit.machine.problems().find(|(of, _)| **of == name)

@@ -82,8 +82,6 @@ pub enum Action {
     Send(Name, Hello),
     /// Give the workers the gate of this virtual interface.
     Gate(InterfaceId, Gate),
-    /// Flush the MACs behind the trunks of this gateway bridge.
-    Flush(Name),
     /// Data has begun or ceased to cross the pseudowire of this gateway bridge, or a port at its ends has opened.
     /// Flush and announce its VLANs, and [tell the prober](crate::probing::Prober::set_joined).
     Rerouted(Name),
@@ -114,7 +112,7 @@ impl Transit {
             Event::Replaced(id) => self.local.forget(id, &mut actions),
             Event::Bpdu(id, frame) => {
                 self.local.record_bpdu(now, id);
-                actions.extend(sessions.filter_map(|one| one.record_bpdu(now, id, frame)));
+                sessions.for_each(|one| one.record_bpdu(now, id, frame));
             }
             Event::Claim(trunk) => {
                 sessions

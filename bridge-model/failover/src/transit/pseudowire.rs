@@ -83,7 +83,6 @@ pub(super) struct Session {
     sent: Option<Hello>,
     /// Since when both ends pass BPDUs.
     listening_since: Option<Duration>,
-    flushed_at: Duration,
 }
 
 impl Session {
@@ -104,7 +103,6 @@ impl Session {
             far: None,
             sent: None,
             listening_since: None,
-            flushed_at: now,
         }
     }
 
@@ -121,25 +119,14 @@ impl Session {
         }
     }
 
-    pub(super) fn record_bpdu(
-        &mut self,
-        now: Duration,
-        id: InterfaceId,
-        frame: &[u8],
-    ) -> Option<Action> {
+    pub(super) fn record_bpdu(&mut self, now: Duration, id: InterfaceId, frame: &[u8]) {
         let is_far = id == self.plan.interface && self.state >= State::Listening;
-        let side =
-            if is_far { Side::Far } else { self.devices.contains(&id).then_some(Side::Near)? };
-        let bpdu = Bpdu::parse(frame, &Header::parse(frame).ok()?).ok()?;
-        self.tree.record(now, side, &bpdu);
-        // In 802.1D one raised flag can cover several changes, so bridges age their MACs at the forward delay.
-        (bpdu.topology_change
-            && self.is_joined
-            && now >= self.flushed_at + self.tree.forward_delay?)
-            .then(|| {
-                self.flushed_at = now;
-                Action::Flush(self.plan.gateway.clone())
-            })
+        if (is_far || self.devices.contains(&id))
+            && let Ok(header) = Header::parse(frame)
+            && let Ok(bpdu) = Bpdu::parse(frame, &header)
+        {
+            self.tree.record(now, if is_far { Side::Far } else { Side::Near }, &bpdu);
+        }
     }
 
     pub(super) fn record_claim(&mut self, now: Duration) {

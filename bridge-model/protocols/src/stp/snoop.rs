@@ -7,7 +7,7 @@ use std::time::Duration;
 use bridge_model::compile::Scope;
 use bridge_model::topology::{Binding, Topology};
 use bridge_model::types::{Name, VlanId};
-use wire::bpdu::Bpdu;
+use wire::bpdu::{Bpdu, Version};
 use wire::ethernet::Header;
 
 /// The topology change information in a spanning tree frame.
@@ -17,6 +17,8 @@ pub struct Signal {
     pub vid: Option<VlanId>,
     /// Whether the frame signals a topology change.
     pub topology_change: bool,
+    /// The time for which switches keep a MAC during a topology change: the forward delay in 802.1D, and none in RSTP.
+    pub ageing: Duration,
 }
 
 /// Parses the topology change information in `frame`, which arrived on a trunk with native VLAN `native`. Returns
@@ -24,11 +26,16 @@ pub struct Signal {
 pub fn signal(frame: &[u8], native: Option<VlanId>) -> Option<Signal> {
     let header = Header::parse(frame).ok()?;
     let bpdu = Bpdu::parse(frame, &header).ok()?;
-    Some(Signal { vid: bpdu.vlan(&header, native), topology_change: bpdu.topology_change })
+    let classic = bpdu.tree.filter(|_| bpdu.version == Version::Stp);
+    Some(Signal {
+        vid: bpdu.vlan(&header, native),
+        topology_change: bpdu.topology_change,
+        ageing: classic.map_or(Duration::ZERO, |tree| tree.forward_delay),
+    })
 }
 
 /// Returns the MACs to flush for `frame`, which arrived on `interface` of `host`: those behind every trunk of the
-/// gateway bridge, and for PVST+ in that VLAN only. [`Snooper`] merges the repetitions of one change into one flush.
+/// gateway bridge, and for PVST+ in that VLAN only. [`Snooper`] limits the rate of these flushes.
 pub fn topology_change(
     topology: &Topology,
     host: &Name,
@@ -42,15 +49,14 @@ pub fn topology_change(
     signal.topology_change.then_some(Scope::GatewayBridge { name, vid: signal.vid })
 }
 
-/// Turns the topology change flags in received BPDUs into MAC flushes. A flush happens when a spanning tree's flag
-/// becomes set, not while it stays set, and at most once per second for each gateway bridge and VLAN.
+/// Turns the topology change flags in received BPDUs into MAC flushes. One raised flag can cover several changes, so
+/// the flush is repeated after each [`Signal::ageing`] while the flag stays set.
 ///
-/// If the flag becomes set within a second of the last flush, the flush is deferred until the second is over; see
-/// [`Snooper::due`].
+/// A flush within a second of the last one in its gateway bridge and VLAN is deferred; see [`Snooper::due`].
 #[derive(Clone, Debug, Default)]
 pub struct Snooper {
-    /// The spanning trees whose topology change flag is set, keyed by trunk and VLAN, with the time of the last BPDU
-    /// that had the flag.
+    /// The spanning trees whose topology change flag is set, by trunk and VLAN, with the time from which the flag
+    /// counts again.
     raised: BTreeMap<(Name, Option<VlanId>), Duration>,
     /// When each (gateway bridge, VLAN) was flushed last, and whether another flush is waiting.
     flushed: BTreeMap<(Name, Option<VlanId>), Flushed>,
@@ -65,9 +71,6 @@ struct Flushed {
 impl Snooper {
     /// Minimum time between two flushes of one (gateway bridge, VLAN).
     pub const HOLD: Duration = Duration::from_secs(1);
-    /// A topology change flag that was not seen for this long counts as cleared: three hello times at the default of 2
-    /// s.
-    pub const FORGET: Duration = Duration::from_secs(6);
 
     /// Handles a frame that arrived on `interface` of `host` at `now`. Returns the scope to flush at once.
     pub fn frame(
@@ -85,16 +88,16 @@ impl Snooper {
             self.raised.remove(&tree);
             return None;
         }
-        let before = self.raised.insert(tree, now);
-        if before.is_some_and(|seen| now.saturating_sub(seen) < Self::FORGET) {
+        if self.raised.get(&tree).is_some_and(|until| now < *until) {
             return None;
         }
+        self.raised.insert(tree, now + signal.ageing);
         self.flush(now, &trunk.gateway_bridge, signal.vid)
     }
 
     /// Returns the deferred flushes that are due at `now`.
     pub fn due(&mut self, now: Duration) -> Vec<Scope> {
-        self.raised.retain(|_, seen| now.saturating_sub(*seen) < Self::FORGET);
+        self.raised.retain(|_, until| now < *until);
         let mut due = Vec::new();
         self.flushed.retain(|(gateway, vid), flushed| {
             let held = now.saturating_sub(flushed.at) < Self::HOLD;

@@ -148,7 +148,6 @@ impl DataPlane {
                         .push(Output::Note(format!("passes BPDUs, data: {:?} {why}", open(gate))));
                 }
             }
-            Action::Flush(name) => transit.flushes.push(Scope::GatewayBridge { name, vid: None }),
             Action::Rerouted(name) => {
                 let vids = Vids::from([(name.clone(), self.topology.linked_vids(&name))]);
                 transit.flushes.push(Scope::GatewayBridge { name, vid: None });

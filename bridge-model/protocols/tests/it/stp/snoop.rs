@@ -148,17 +148,17 @@ fn flushed_vids(scopes: impl IntoIterator<Item = bridge_model::compile::Scope>) 
 }
 
 #[test]
-fn section_5_topology_change_flushes_macs_once_when_its_flag_becomes_set() {
+fn section_5_classic_topology_change_flushes_macs_once_in_each_forward_delay() {
     let mut b = Bench::new();
     assert_eq!(b.frame(0, &hex(RST)), []);
     assert_eq!(b.frame(0, &hex(CONFIG_TC)), [0]);
-    // The flag stays up for 35 s in classic spanning tree: no further flush.
+    // The flag stays up for 35 s in classic spanning tree. This BPDU has a forward delay of 4 s.
     for second in 1..35 {
-        assert_eq!(b.frame(second * 1000, &hex(CONFIG_TC)), [], "{second}");
+        assert_eq!(b.frame(second * 1000, &hex(CONFIG_TC)) == [0], second % 4 == 0, "{second}");
         assert_eq!(b.due(second * 1000), []);
     }
-    assert_eq!(b.frame(36_000, &hex(RST)), [], "the flag goes down");
-    assert_eq!(b.frame(37_000, &hex(CONFIG_TC)), [0], "and up again");
+    assert_eq!(b.frame(34_500, &hex(RST)), [], "the flag goes down");
+    assert_eq!(b.frame(35_000, &hex(CONFIG_TC)), [0], "and up again");
 }
 
 #[test]
@@ -173,12 +173,11 @@ fn section_5_two_topology_changes_within_a_second_flush_one_second_apart() {
 }
 
 #[test]
-fn section_5_topology_change_flag_expires_when_not_repeated() {
-    let mut b = Bench::new();
-    assert_eq!(b.frame(0, &hex(TCN)), [0]);
-    assert_eq!(b.frame(5_900, &hex(TCN)), []);
-    assert_eq!(b.frame(11_800, &hex(TCN)), [], "still the same change");
-    assert_eq!(b.frame(17_800, &hex(TCN)), [0]);
+fn section_5_each_notification_or_rapid_bpdu_may_be_of_another_change() {
+    for bytes in [hex(TCN), mst(0x7d, &[]), pvst(20, true, 0x3d)] {
+        let mut b = Bench::new();
+        assert_eq!([0, 2000, 4000].map(|at| b.frame(at, &bytes).len()), [1; 3]);
+    }
 }
 
 #[test]
