@@ -125,7 +125,8 @@ impl Session {
             && let Ok(header) = Header::parse(frame)
             && let Ok(bpdu) = Bpdu::parse(frame, &header)
         {
-            self.tree.record(now, if is_far { Side::Far } else { Side::Near }, &bpdu);
+            let side = if is_far { Side::Far } else { Side::Near };
+            self.tree.record(now, side, bpdu.vlan(&header, None), &bpdu);
         }
     }
 
@@ -187,13 +188,13 @@ impl Session {
             port.active[0].add(vids);
             port.opened_at.get_or_insert(now);
         }
-        if self.tree.is_disputed() {
+        if self.listening_since.is_some_and(|since| self.tree.is_disputed(since)) {
             port.disputed_until = now + Timing::PSEUDOWIRE_RETRY;
         } else if is_two_way {
             port.disputed_until = Duration::ZERO;
         }
         // A deaf trunk must stay cut, or the far port would open and close a one-way loop.
-        if self.tree.is_silent(now) && self.tree.speaker == Side::Near {
+        if self.tree.is_deaf(now) {
             self.tree.forget(Side::Near);
         }
     }

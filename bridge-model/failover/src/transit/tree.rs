@@ -1,7 +1,9 @@
 //! Reads the state of the two switch ports of a pseudowire from the BPDUs that they send.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use bridge_model::types::VlanId;
 use wire::bpdu::{Bpdu, Version};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -19,12 +21,20 @@ pub(super) struct Tree {
     /// The forward delay of 802.1D. A rapid tree has none that matters: its ports agree by a handshake.
     pub(super) forward_delay: Option<Duration>,
     /// The side that last sent a BPDU as a designated port.
-    pub(super) speaker: Side,
+    speaker: Side,
     /// When the hello time was last confirmed.
     hello_time_at: Duration,
     /// By side: the last BPDU.
     heard: [Option<Duration>; 2],
-    /// By side: the last BPDU that claimed the designated role in the common tree.
+    /// The common tree, and with PVST+ that of each VLAN.
+    instances: BTreeMap<Option<VlanId>, Instance>,
+    /// Until when both ports have kept claiming the designated role in some tree.
+    disputed_at: Option<Duration>,
+}
+
+#[derive(Debug, Default)]
+struct Instance {
+    /// By side: the last BPDU that claimed the designated role.
     designated: [Option<Duration>; 2],
     /// Since when both sides claim that role.
     contested_since: Option<Duration>,
@@ -37,11 +47,11 @@ impl Tree {
         speaker: Side::Near,
         hello_time_at: Duration::ZERO,
         heard: [None; 2],
-        designated: [None; 2],
-        contested_since: None,
+        instances: BTreeMap::new(),
+        disputed_at: None,
     };
 
-    pub(super) fn record(&mut self, now: Duration, side: Side, bpdu: &Bpdu) {
+    pub(super) fn record(&mut self, now: Duration, side: Side, vid: Option<VlanId>, bpdu: &Bpdu) {
         self.heard[side as usize] = Some(now);
         let Some(vector) = bpdu.tree else { return };
         // The bounds are those of 802.1D. Among several trees, the slowest counts.
@@ -53,12 +63,21 @@ impl Tree {
             (bpdu.version == Version::Stp).then(|| vector.forward_delay.clamp(SECOND, 30 * SECOND));
         if vector.is_designated {
             self.speaker = side;
+            self.record_designated(now, side, vid);
         }
-        if vector.is_designated && bpdu.per_vlan.is_none() {
-            self.designated[side as usize] = Some(now);
-            let is_contested =
-                self.both_designated_at().is_some_and(|at| now < at + self.hello_time * 3 / 2);
-            self.contested_since = is_contested.then(|| self.contested_since.unwrap_or(now));
+    }
+
+    fn record_designated(&mut self, now: Duration, side: Side, vid: Option<VlanId>) {
+        let Instance { designated, contested_since } = self.instances.entry(vid).or_default();
+        designated[side as usize] = Some(now);
+        let both_at =
+            designated[0].min(designated[1]).filter(|at| now < *at + self.hello_time * 3 / 2);
+        *contested_since = both_at.map(|_| contested_since.unwrap_or(now));
+        // A rapid tree settles roles at once, and opens a port that hears nothing after 3 s, as an edge port.
+        let settling =
+            if self.forward_delay.is_some() { self.hello_time * 2 } else { self.hello_time / 4 };
+        if contested_since.is_some_and(|since| both_at > Some(since + settling)) {
+            self.disputed_at = self.disputed_at.max(both_at);
         }
     }
 
@@ -66,9 +85,11 @@ impl Tree {
         self.heard[side as usize].is_some()
     }
 
-    pub(super) const fn forget(&mut self, side: Side) {
-        (self.heard[side as usize], self.designated[side as usize]) = (None, None);
-        self.contested_since = None;
+    pub(super) fn forget(&mut self, side: Side) {
+        (self.heard[side as usize], self.disputed_at) = (None, None);
+        for instance in self.instances.values_mut() {
+            (instance.designated[side as usize], instance.contested_since) = (None, None);
+        }
     }
 
     /// Whether the near port only receives BPDUs, as a root port or a blocked one does.
@@ -81,14 +102,16 @@ impl Tree {
         self.heard[0].max(self.heard[1]).is_some_and(|at| now >= at + self.patience())
     }
 
-    /// Whether both ports keep claiming the designated role, so that one cannot be hearing the other.
-    pub(super) fn is_disputed(&self) -> bool {
-        self.contested_since
-            .is_some_and(|since| self.both_designated_at() > Some(since + self.hello_time * 2))
+    /// Whether the near port has fallen silent although it is the designated port of some tree.
+    pub(super) fn is_deaf(&self, now: Duration) -> bool {
+        self.heard[0].is_some_and(|at| now >= at + self.patience())
+            && self.instances.values().any(|one| one.designated[0] > one.designated[1])
     }
 
-    fn both_designated_at(&self) -> Option<Duration> {
-        self.designated[0].min(self.designated[1])
+    /// Whether both ports keep claiming the designated role, so that one cannot be hearing the other, although BPDUs
+    /// have crossed since `joined`.
+    pub(super) fn is_disputed(&self, joined: Duration) -> bool {
+        self.disputed_at > Some(joined + self.hello_time * 2)
     }
 
     /// The longest tolerated gap between BPDUs. A switch waits three hello times or, in 802.1D, at least 6 s.

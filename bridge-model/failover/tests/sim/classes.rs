@@ -29,6 +29,9 @@ const RARE: &[(Class, u64)] = &[
     (Class::Retimed, 496),
     (Class::SilentUnderlay, 395),
     (Class::SilentUnderlayAndOther, 571),
+    (Class::Span, 13),
+    (Class::Span, 28),
+    (Class::Span, 29),
 ];
 
 fn check(class: Class) {

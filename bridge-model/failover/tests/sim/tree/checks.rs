@@ -75,7 +75,7 @@ impl World {
         let is_mute = |at: usize| self.hosts[at].faults == [Kind::CableTo(at)];
         self.plan.layout == Layout::Span
             && (0..2).any(|at| {
-                is_mute(at) && self.switches.state(1 - at, 1 - at, vlan) == State::Discarding
+                is_mute(at) && self.switches.state(1 - at, 1 - at, vlan) != State::Forwarding
             })
     }
 
