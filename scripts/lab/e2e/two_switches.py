@@ -155,6 +155,14 @@ class RingRack(Rack):
 
     # Traffic.
 
+    def introduce_silent_hosts(self) -> None:
+        super().introduce_silent_hosts()
+        if self.protocol is Rstp:
+            # When a port opens, Open vSwitch learns there the source of the frame that created its flow for dropping.
+            self.streams.mark()
+            for switch in self.switches.values():
+                switch.appctl("revalidator/purge")
+
     def traffic(self) -> tuple[dict[str, Way], dict[str, Place]]:
         """Unicast both ways between each two of a tenant's three end hosts, and a broadcast from each."""
         places = {WEST: Place(self.stations, _STATION, None), EAST: Place(self.stations, EAST, None)}
