@@ -17,7 +17,7 @@ from ..report import Report
 from .chaos import were_under_way
 from .pair import GATEWAYS
 from .rack import PATIENCE
-from .two_switches import DIRECT, EAST, SWITCHES, WEST, Repair, RingRack, Rstp, SpanRack, Stp
+from .two_switches import DIRECT, EAST, SWITCHES, WEST, LacpSpanRack, Repair, RingRack, Rstp, SpanRack, Stp
 
 PART = Part(weight=Weight.LONGEST, command="soak switches", tier=Tier.LONG)
 _MARGIN_SECONDS = 2
@@ -25,7 +25,7 @@ _STEADY_SECONDS = 1
 _STATUS_SECONDS = 10  # for which status may lag behind the frames
 # The faults that the network does not survive, and why. Only SLUICE_LAB_ONLY runs them.
 _HOLES = {
-    "from gw-a to west": "a known hole: the other trunk is blocked, so nothing misses these frames",
+    "(802.1D|RSTP): frames from gw-a to west": "a known hole: the other trunk is blocked, so only LACP misses these frames",
     "802.1D: frames from west to east": "802.1D then opens both paths and loops, as it does with plain cables",
 }
 
@@ -117,18 +117,20 @@ def _play(rack: RingRack, fault: Fault) -> None:
 
 def run(report: Report) -> None:
     only = os.environ.get("SLUICE_LAB_ONLY", "")
-    for protocol in (Stp, Rstp):
-        report.title(f"A pseudowire between two switches with {protocol.NAME}")
+    of_trunks = [fault for fault in _faults() if re.match("frames .*gw-", fault.title)]
+    for title, make_rack, protocol, candidates in ((Stp.NAME, SpanRack, Stp, _faults()), (Rstp.NAME, SpanRack, Rstp, _faults()),
+                                                   ("802.1D and LACP", LacpSpanRack, Stp, of_trunks)):
+        report.title(f"A pseudowire between two switches with {title}")
         faults = collections.deque()
-        for fault in _faults():
-            name = f"{protocol.NAME}: {fault.title}"
-            if not only and (hole := next((why for part, why in _HOLES.items() if part in name), None)):
+        for fault in candidates:
+            name = f"{title}: {fault.title}"
+            if not only and (hole := next((why for part, why in _HOLES.items() if re.match(part, name)), None)):
                 report.skip(fault.title, hole)
             elif re.search(only, name):
                 faults.append(fault)
         # A failure must not spoil the faults after it, so those get a new rack.
         while faults:
-            with SpanRack(report, protocol) as rack:
+            with make_rack(report, protocol) as rack:
                 rack.form()
                 failed = report.failed
                 while faults and report.failed == failed:

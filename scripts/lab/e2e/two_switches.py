@@ -10,10 +10,12 @@ blocks the east switch's ports to the gateways. A switch port has the name of it
 
 import dataclasses
 import functools
+import types
 from collections.abc import Callable
 
 from ..deaf import deafen
 from ..netns import run, set_link
+from ..foreign import OpenVswitch
 from ..report import Report
 from ..tally import Place, Way
 from .pair import GATEWAYS
@@ -203,3 +205,31 @@ class SpanRack(RingRack):
 
     def obstacle(self) -> str | None:
         return super().obstacle() or self.pseudowire_problem()
+
+
+class LacpSpanRack(SpanRack):
+    """Each trunk is a LAG of one link, so LACP checks both directions.
+
+    Neither switch runs LACP and a tree on one port, so an Open vSwitch in front of the port is its LACP partner.
+    """
+
+    def switch(self) -> None:
+        self._partners = {name: self.lab.namespace(f"lacp-{name}") for name in GATEWAYS}
+        for switch, (name, space) in zip(SWITCHES, self._partners.items(), strict=True):
+            run("ip", "-n", self.spaces[switch], "link", "set", name, "netns", space, "up")
+            self.lab.veth((space, switch), (self.spaces[switch], name))
+            partner = OpenVswitch(self.lab, types.SimpleNamespace(name=f"lacp-{name}", namespace=space, device=switch))
+            # It learns no MAC in these VLANs, since it would miss topology changes.
+            partner.vsctl("set", "bridge", "phy", "other_config:forward-bpdu=true", f"flood_vlans={list(VIDS.values())}",
+                          "--", "add-port", "phy", name, "lacp=active", "other_config:lacp-time=fast")
+        super().switch()
+
+    def ends(self, switch: str, port: str) -> tuple[End, End]:
+        (space, _), far = super().ends(switch, port)
+        return (self._partners.get(port, space), port), far
+
+    def physical(self) -> dict[str, object]:
+        ends = list(zip(SWITCHES, GATEWAYS, strict=True))
+        return {"gatewayBridges": [self.gateway_bridge()],
+                "lags": [{"name": switch, "members": [{"host": name, "interface": switch}]} for switch, name in ends],
+                "trunks": [{"name": f"{switch}-{name}", "gatewayBridge": "gw", "lag": switch} for switch, name in ends]}
