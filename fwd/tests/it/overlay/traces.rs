@@ -60,7 +60,13 @@ fn drops(trace: &Trace) -> Vec<(PortSlot, DropReason)> {
     if let Verdict::Drop(reason) = trace.verdict {
         return vec![(trace.port, reason)];
     }
-    let lost = |copy: &Copy| Some((copy.port, *copy.frames.as_ref().err()?));
+    let lost = |copy: &Copy| {
+        let reason = *copy.frames.as_ref().err()?;
+        // A frame whose lease ends in a device's queue counts for no port.
+        let is_queued = copy.interface.is_some_and(|id| id.0 < INTERFACES);
+        let is_late = is_queued && reason == DropReason::TrunkStandby;
+        Some((if is_late { PortSlot::UNATTRIBUTED } else { copy.port }, reason))
+    };
     copies(trace).iter().filter_map(lost).collect()
 }
 
