@@ -34,6 +34,8 @@ pub(super) struct Tree {
 
 #[derive(Debug, Default)]
 struct Instance {
+    /// The near port was the last to claim the designated role. A cut does not change that.
+    is_near_designated: bool,
     /// By side: the last BPDU that claimed the designated role.
     designated: [Option<Duration>; 2],
     /// Since when both sides claim that role.
@@ -68,7 +70,9 @@ impl Tree {
     }
 
     fn record_designated(&mut self, now: Duration, side: Side, vid: Option<VlanId>) {
-        let Instance { designated, contested_since } = self.instances.entry(vid).or_default();
+        let Instance { is_near_designated, designated, contested_since } =
+            self.instances.entry(vid).or_default();
+        *is_near_designated = side == Side::Near;
         designated[side as usize] = Some(now);
         let both_at =
             designated[0].min(designated[1]).filter(|at| now < *at + self.hello_time * 3 / 2);
@@ -89,6 +93,7 @@ impl Tree {
         (self.heard[side as usize], self.disputed_at) = (None, None);
         for instance in self.instances.values_mut() {
             (instance.designated[side as usize], instance.contested_since) = (None, None);
+            instance.is_near_designated &= side == Side::Far;
         }
     }
 
@@ -105,7 +110,7 @@ impl Tree {
     /// Whether the near port has fallen silent although it is the designated port of some tree.
     pub(super) fn is_deaf(&self, now: Duration) -> bool {
         self.heard[0].is_some_and(|at| now >= at + self.patience())
-            && self.instances.values().any(|one| one.designated[0] > one.designated[1])
+            && self.instances.values().any(|one| one.is_near_designated)
     }
 
     /// Whether both ports keep claiming the designated role, so that one cannot be hearing the other, although BPDUs
