@@ -14,8 +14,8 @@ import types
 from collections.abc import Callable
 
 from ..deaf import deafen
-from ..netns import run, set_link
 from ..foreign import OpenVswitch
+from ..netns import run, set_link
 from ..report import Report
 from ..tally import Place, Way
 from .pair import GATEWAYS
