@@ -11,7 +11,6 @@ use proto::v1::flush_macs_request::Scope as WireScope;
 use proto::{field, v1};
 
 use super::duration;
-use crate::drivers::recent_macs;
 use crate::state::{Shared, SiteView};
 
 /// Resolution of an entry's idle time: the data plane tracks it in sixths of the ageing time.
@@ -25,7 +24,7 @@ fn bad_token() -> BadField {
 }
 
 /// Selects MAC table entries.
-#[derive(Debug, Default, PartialEq)]
+#[derive(Debug, Default)]
 struct Filter {
     bridge: Option<Name>,
     port: Option<Name>,
@@ -232,14 +231,6 @@ pub(super) fn list(
     request: &v1::ListMacsRequest,
 ) -> Result<v1::ListMacsResponse, Failure> {
     let filter = Filter::parse(request)?;
-    if request.recent {
-        if filter != Filter::default() {
-            return Err(
-                field::bad("recent", &"it lists all recent MACs: remove the filters").into()
-            );
-        }
-        return Ok(recent_macs::list(shared));
-    }
     let len = field::page_len("page_size", request.page_size)?;
     let site = shared.site();
     filter.check(&site)?;

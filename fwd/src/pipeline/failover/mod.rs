@@ -3,6 +3,4 @@
 mod switchover;
 mod takeover_monitor;
 
-pub use switchover::ReplayTarget;
-
 pub(super) use takeover_monitor::{record_flood, sample_unicast};
