@@ -53,7 +53,7 @@ pub use learner::{
 };
 pub use live::LiveState;
 pub use pause::Pause;
-pub use pipeline::{Worker, WorkerParts};
+pub use pipeline::{ReplayTarget, Worker, WorkerParts};
 pub use policer::PolicerRegistry;
 pub use publication::{ImageReceiver, Publisher, publication};
 pub use takeover_monitor::TakeoverMonitor;

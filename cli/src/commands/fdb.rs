@@ -60,8 +60,7 @@ async fn show<W: Write>(
         vid: number(given.vid),
         mac: given.mac.or(given.address).map(|mac| mac.to_string()).unwrap_or_default(),
         origin: origin.into(),
-        page_size: 0,
-        page_token: String::new(),
+        ..Default::default()
     };
     let wide = out.format == Format::Wide;
     hosts::show(client, &given.hosts, out, async |host| read(host, &filter, wide).await).await

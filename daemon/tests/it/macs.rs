@@ -193,6 +193,8 @@ fn invalid_mac_request_error_names_the_field_path() {
     assert_eq!(failure.fields[0].field, "page_size");
     let other = v1::ListMacsRequest { page_token: "vlanLinks:x".into(), ..all() };
     refused(list(other), ErrorReason::FieldInvalid);
+    let filtered = v1::ListMacsRequest { recent: true, vid: Some(10), ..all() };
+    assert_eq!(refused(list(filtered), ErrorReason::FieldInvalid).fields[0].field, "recent");
     let nowhere = v1::ListMacsRequest { bridge: "nowhere".into(), ..all() };
     refused(list(nowhere), ErrorReason::ResourceNotFound);
     gateway.stop();

@@ -82,6 +82,7 @@ pub(crate) use rewrite::{fits, rewrite};
 use burst::BurstJob;
 use control::{ProtocolSender, Punt};
 use egress::{Delivery, Egress, ForwardingDeadline, Ingress, Origin, Outgoing};
+pub use failover::ReplayTarget;
 use lookup::LearnSender;
 use scratch::Scratch;
 

@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use bridge_model::catalog::reason::{DropReason, PuntReason};
 use bridge_model::site;
-use bridge_model::types::{InterfaceId, MacAddr};
-use fwd::FrameBurst;
+use bridge_model::types::{BridgePortRef, InterfaceId, MacAddr};
 use fwd::counters::Owner;
 use fwd::heap::HeapFrame;
 use fwd::mac::Isa;
+use fwd::{FrameBurst, ReplayTarget};
 use oracle::generate::{self, name, vid};
+use wire::tunnel::Mark;
 
 use crate::bench::{Bench, Observed};
 
@@ -146,6 +147,28 @@ fn l2_lease_is_rechecked_before_each_device_transmits() {
     bench.learner.live().set_lease(SHARED, NOW + 5);
     let seen = run_iteration(&mut bench, (NOW, NOW), SHARED, &[frame(BROADCAST, ANN, Some(10))]);
     assert_eq!((seen.sent.len(), seen.dropped), (1, vec![STANDBY; 3]));
+}
+
+#[test]
+fn l2_replayed_frame_does_not_leave_after_its_lease() {
+    let mut bench = bench();
+    run_iteration(&mut bench, (NOW, NOW), SHARED, &[frame(BROADCAST, ANN, Some(10))]);
+    let link = bench.learner.entries().next().unwrap();
+    let t0 = bench.slots.find(&Owner::Port(name("t0"))).unwrap();
+    let bridge = ReplayTarget::Bridge(BridgePortRef::new(link.fid, link.bridge_port), Mark::NONE);
+    let end = NOW + 5;
+    for (to, copies) in [(ReplayTarget::Trunk(SHARED, t0), 1), (bridge, 4)] {
+        // In time, after a stall in the worker, and after one before it.
+        for (taken, flushed, sent, dropped) in
+            [(NOW, end - 1, copies, 0), (NOW, end, 0, copies), (end, end, 0, 1)]
+        {
+            let replayed = HeapFrame::new(&frame(BROADCAST, ANN, None));
+            bench.worker.replay(&mut bench.io, to, replayed, end, taken);
+            bench.worker.flush(&mut bench.io, flushed);
+            let seen = bench.observe();
+            assert_eq!((seen.sent.len(), seen.dropped), (sent, vec![STANDBY; dropped]), "{to:?}");
+        }
+    }
 }
 
 #[test]

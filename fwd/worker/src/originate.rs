@@ -3,6 +3,7 @@
 use crate::frame::MbufFrame;
 use crate::handle::Shared;
 use bridge_model::types::{BridgePortId, BridgePortRef, Fid, InterfaceId};
+use fwd::ReplayTarget;
 use fwd::counters::PortSlot;
 use rte_rs::Mempool;
 use rtrb::{Consumer, Producer, RingBuffer};
@@ -33,6 +34,8 @@ pub(crate) enum Originated {
         mark: Mark,
         frame: MbufFrame,
     },
+    /// Send only before the tick `until`, at which a lease ends.
+    Replay { to: ReplayTarget, until: u64, frame: MbufFrame },
 }
 
 /// The reason why a control plane frame was not queued. Retry later or ignore it, since protocols retransmit.
@@ -130,6 +133,16 @@ impl Originator {
         frame: &[u8],
     ) -> Result<(), OriginateError> {
         self.push(frame, |frame| Originated::Relay { source, mark, frame })
+    }
+
+    /// Queues a frame that may leave only before the tick `until`: see [`fwd::Worker::replay`].
+    pub fn replay(
+        &mut self,
+        to: ReplayTarget,
+        until: u64,
+        frame: &[u8],
+    ) -> Result<(), OriginateError> {
+        self.push(frame, |frame| Originated::Replay { to, until, frame })
     }
 
     fn push(

@@ -142,6 +142,9 @@ impl Loop {
                 Ok(Originated::Relay { source, mark, frame }) => {
                     self.worker.relay(&mut self.io, source, mark, frame);
                 }
+                Ok(Originated::Replay { to, until, frame }) => {
+                    self.worker.replay(&mut self.io, to, frame, until, rte_rs::ticks());
+                }
                 Err(_) => break,
             }
         }

@@ -47,6 +47,7 @@ def run(report):
         rack.check("the new pair fails over", rack.forwards_all(GATEWAYS[1]))
         plug()
         _old_disk(rack, old_disk)
+        _recent_macs(rack)
 
 
 def _lose_compute_host(rack):
@@ -65,6 +66,21 @@ def _old_disk(rack, snapshot):
         packets = [frame.payload for frame in uplink.recorder.since()]
     bfd = [one for one in packets if one.startswith(b"\x45") and one[9] == socket.IPPROTO_UDP and one[22:24] in _BFD_PORTS]
     rack.check("it names its cluster from its first BFD packet on", bfd and all(b"SLrv" in one for one in bfd))
+
+
+def _recent_macs(rack):
+    """Without the compute host, no MAC table has the VMs."""
+    def vms(name):
+        macs = rack.gateways[name].read("macs", check=False, recent="true").get("macs", [])
+        return {(one["bridge"], one["mac"]) for one in macs if "vid" not in one}
+
+    _lose_compute_host(rack)
+    second, known = GATEWAYS[1], vms(_FIRST)
+    rack.kill(second)
+    Path(rack.gateways[second].path("state/recent-macs")).unlink()
+    rack.boot(second)
+    rack.check("a gateway without recent MACs gets those of its sibling",
+               known and wait_until(lambda: vms(second) >= known, PATIENCE, 0.3))
 
 
 def _site(rack):

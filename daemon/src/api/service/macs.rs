@@ -11,6 +11,7 @@ use proto::v1::flush_macs_request::Scope as WireScope;
 use proto::{field, v1};
 
 use super::duration;
+use crate::drivers::recent_macs;
 use crate::state::{Shared, SiteView};
 
 /// Resolution of an entry's idle time: the data plane tracks it in sixths of the ageing time.
@@ -24,7 +25,7 @@ fn bad_token() -> BadField {
 }
 
 /// Selects MAC table entries.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, PartialEq)]
 struct Filter {
     bridge: Option<Name>,
     port: Option<Name>,
@@ -231,6 +232,14 @@ pub(super) fn list(
     request: &v1::ListMacsRequest,
 ) -> Result<v1::ListMacsResponse, Failure> {
     let filter = Filter::parse(request)?;
+    if request.recent {
+        if filter != Filter::default() {
+            return Err(
+                field::bad("recent", &"it lists all recent MACs: remove the filters").into()
+            );
+        }
+        return Ok(recent_macs::list(shared));
+    }
     let len = field::page_len("page_size", request.page_size)?;
     let site = shared.site();
     filter.check(&site)?;

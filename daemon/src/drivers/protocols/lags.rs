@@ -154,6 +154,11 @@ impl Lags {
         self.with_member(interface).map_or_else(alone, Lag::egress)
     }
 
+    /// The tick until which BUM may enter the shared LAG that `member` belongs to, if there is one.
+    pub(super) fn floods_until(&self, member: InterfaceId) -> Option<u64> {
+        self.with_member(member).filter(|lag| lag.is_shared).map(|lag| lag.atomic.floods_until())
+    }
+
     fn with_member(&self, interface: InterfaceId) -> Option<&Lag> {
         self.lags.values().find(|lag| lag.members.contains_key(&interface))
     }

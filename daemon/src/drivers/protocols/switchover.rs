@@ -1,12 +1,13 @@
 //! Relays, through the workers, the frames that this host is responsible for during a switchover.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bridge_model::compile::SwitchoverTable;
 use bridge_model::types::BridgePortRef;
 use failover::gateway::{Event, Gateway};
 use failover::switchover::Step;
-use fwd::{FrameReport, ProtocolFrame};
+use fwd::{FrameReport, ProtocolFrame, ReplayTarget};
 use wire::tunnel::Mark;
 
 use super::thread::Thread;
@@ -49,35 +50,55 @@ impl Thread {
     }
 
     pub(super) fn replay(&mut self, now: Duration) {
-        if !self.relay.is_empty() {
-            let steps = self.relay.tick(now, &self.leases.leased());
-            self.send_relayed(steps);
+        if self.relay.is_empty() {
+            return;
+        }
+        // Read the deadlines before the leases: once a lease is lost, new tables can lift its trunk's deadline.
+        let tables = self.facts.switchovers.iter().map(|(table, _)| table);
+        let ends: BTreeMap<_, _> =
+            tables.map(|table| (table.port, self.lease_end(table))).collect();
+        for step in self.relay.tick(now, &self.leases.leased()) {
+            let (Step::ToFabric(table, _) | Step::ToBridge(table, _)) = &step;
+            let until = ends.get(&table.port).copied().unwrap_or_default();
+            self.send_step(&step, Some(until));
         }
     }
 
+    /// The tick until which the workers forward BUM on the trunk of `table`.
+    fn lease_end(&self, table: &SwitchoverTable) -> u64 {
+        let end = |one| self.lags.floods_until(one).unwrap_or(u64::MAX).min(self.live.lease(one));
+        table.interfaces.first().copied().map_or(0, end)
+    }
+
+    /// Sends frames of which no other host has a copy, so that they need no lease.
     fn send_relayed(&mut self, steps: Vec<Step>) {
         for step in steps {
-            let originator = self.transmitter.originators.first_mut();
-            let sent = match &step {
-                Step::ToFabric(table, frame) => {
-                    let interface =
-                        table.interfaces.first().and_then(|first| self.lags.egress(*first));
-                    let slot =
-                        self.facts.switchovers.iter().find(|(one, _)| one.port == table.port);
-                    let slot = slot.map(|(_, slot)| *slot).unwrap_or_default();
-                    originator.zip(interface).is_some_and(|(originator, interface)| {
-                        originator.send(interface, slot, frame).is_ok()
-                    })
-                }
-                Step::ToBridge(table, frame) => {
-                    let mark = Mark::from(table.segment);
-                    originator.is_some_and(|originator| {
-                        let from = BridgePortRef::new(table.fid, table.bridge_port);
-                        originator.relay(from, mark, frame).is_ok()
-                    })
-                }
-            };
-            self.transmitter.count_sent(sent);
+            self.send_step(&step, None);
         }
+    }
+
+    fn send_step(&mut self, step: &Step, until: Option<u64>) {
+        let (Step::ToFabric(_, frame) | Step::ToBridge(_, frame)) = step;
+        let route = self.target(step).zip(self.transmitter.originators.first_mut());
+        let sent = route.map(|(to, originator)| match (to, until) {
+            (_, Some(until)) => originator.replay(to, until, frame),
+            (ReplayTarget::Trunk(interface, slot), None) => originator.send(interface, slot, frame),
+            (ReplayTarget::Bridge(from, mark), None) => originator.relay(from, mark, frame),
+        });
+        self.transmitter.count_sent(sent == Some(Ok(())));
+    }
+
+    fn target(&self, step: &Step) -> Option<ReplayTarget> {
+        Some(match step {
+            Step::ToFabric(table, _) => {
+                let interface = self.lags.egress(*table.interfaces.first()?)?;
+                let slot = self.facts.switchovers.iter().find(|(one, _)| one.port == table.port);
+                ReplayTarget::Trunk(interface, slot.map(|(_, slot)| *slot).unwrap_or_default())
+            }
+            Step::ToBridge(table, _) => {
+                let from = BridgePortRef::new(table.fid, table.bridge_port);
+                ReplayTarget::Bridge(from, Mark::from(table.segment))
+            }
+        })
     }
 }

@@ -45,7 +45,7 @@ pub(super) struct Thread {
     suppression: Suppression,
     pub(super) facts: Facts,
     links: Links,
-    live: Arc<LiveState>,
+    pub(super) live: Arc<LiveState>,
     rings: Vec<Consumer<ProtocolFrame>>,
     pub(super) transmitter: Transmitter,
     orders: Arc<Inbox<Order>>,

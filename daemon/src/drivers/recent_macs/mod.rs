@@ -1,6 +1,7 @@
-//! Fills [`RecentMacs`] from this host's MAC table, from those of the other gateways, and from the last run.
+//! Fills [`RecentMacs`] from this host's MAC table, from the other gateways, and from the last run.
 
 mod file;
+mod format;
 mod peers;
 
 use std::collections::BTreeSet;
@@ -16,6 +17,7 @@ use cluster::inbox::Inbox;
 use failover::announce::{MacSide, RecentMac, RecentMacs};
 use failover::coverage::trunk_hosts;
 use parking_lot::MutexGuard;
+use proto::v1;
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
@@ -59,6 +61,14 @@ pub fn start(shared: &Arc<Shared>, cluster: &Cluster, state: &Path) -> io::Resul
         }
     });
     Ok(())
+}
+
+/// Lists the recent MACs, with those learned since the last scan.
+pub fn list(shared: &Shared) -> v1::ListMacsResponse {
+    let (site, known) = (shared.site(), Arc::clone(&shared.recent_macs.lock()));
+    let recent = known.merged(shared.now(), &site.topology, scan(shared));
+    let list = format::encode(recent.entries(), shared.now());
+    v1::ListMacsResponse { revision: site.revision.0, ..list }
 }
 
 /// Returns the other hosts that have a trunk in the same gateway bridge as a trunk of `host`.

@@ -1,83 +1,63 @@
-//! Reads the MACs behind external VTEPs from the other gateways.
+//! Reads the recent MACs of the other gateways.
 //!
-//! MAC sync does not carry these, and a backup learns one only from flooded frames. So it misses an end host that has
-//! sent nothing but unicast for an ageing time, or since the backup started.
+//! A newly installed gateway has none of its own. A backup also misses an end host behind an external VTEP that floods
+//! nothing, because MAC sync does not carry those.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::replicated::{ApiRole, Member, NodeId};
-use bridge_model::types::MacAddr;
 use cluster::host::{Call, Cluster};
 use cluster::security::Caller;
-use failover::announce::{MacSide, RecentMac, RecentMacs};
+use failover::announce::RecentMac;
 use prost::Message as _;
 use proto::v1;
 
+use super::format::decode;
 use super::{Arrivals, SCAN, siblings};
 use crate::state::Shared;
 
-/// Interval between two polls of one gateway. `RETRY` applies after a failure.
+/// Interval between two polls of one gateway. A poll that fails is repeated after `SCAN`.
 const INTERVAL: Duration = Duration::from_secs(60);
-const RETRY: Duration = Duration::from_secs(2);
 const PAGE_SIZE: i32 = 10_000;
-/// A MAC table larger than this is polled less often, and only its first page is read: each page costs its host a full
-/// table scan.
-const TABLE_MAX: u64 = 50_000;
 
 pub(super) async fn poll(shared: Arc<Shared>, cluster: Cluster, arrivals: Arrivals) {
     let mut due: BTreeMap<NodeId, Duration> = BTreeMap::new();
     loop {
-        let state = cluster.state();
-        let hosts = siblings(&state.topology, &shared.host.name);
+        // Go by the running site, because the list drops the MACs of bridges that it lacks.
+        let (state, site) = (cluster.state(), Arc::clone(&shared.site().topology));
+        let hosts = siblings(&site, &shared.host.name);
         for host in hosts {
             if let Some(member) = state.members.by_name(host)
-                && !shared.site().topology.tunnels.is_empty()
                 && due.get(&member.id).is_none_or(|at| shared.now() >= *at)
+                && let Some(macs) = read(&shared, &cluster, member).await
             {
-                let pause = read(&shared, &cluster, member, &arrivals).await.unwrap_or(RETRY);
-                due.insert(member.id, shared.now() + pause);
+                arrivals.put(macs);
+                due.insert(member.id, shared.now() + INTERVAL);
             }
         }
+        drop((state, site));
         tokio::time::sleep(SCAN).await;
     }
 }
 
-/// Polls one gateway. Returns the time until the next poll, or `None` if it did not answer.
-async fn read(
-    shared: &Shared,
-    cluster: &Cluster,
-    member: &Member,
-    arrivals: &Arrivals,
-) -> Option<Duration> {
-    let mut request = v1::ListMacsRequest { page_size: PAGE_SIZE, ..Default::default() };
-    loop {
-        let call = Call {
-            caller: Caller::new(shared.host.name.as_str(), ApiRole::Viewer),
-            method: "/sluice.v1.GatewayState/ListMacs".to_owned(),
-            request: request.encode_to_vec().into(),
-        };
-        let expires = shared.now() + RecentMacs::LIFETIME;
-        let page = v1::ListMacsResponse::decode(cluster.relay(member, call).await.ok()?).ok()?;
-        let site = shared.site();
-        let external = page.macs.iter().filter_map(|entry| {
-            site.topology.tunnels.get(entry.port.strip_prefix('@')?)?;
-            let mac = entry.mac.parse::<MacAddr>().ok()?.try_into().ok()?;
-            Some(RecentMac {
-                bridge: entry.bridge.parse().ok()?,
-                mac,
-                side: MacSide::Overlay,
-                expires,
-            })
-        });
-        arrivals.put(external.collect());
-        if page.total_size > TABLE_MAX {
-            return Some(RecentMacs::LIFETIME / 2);
-        }
-        if page.next_page_token.is_empty() {
-            return Some(INTERVAL);
-        }
-        request.page_token = page.next_page_token;
-    }
+/// Polls one gateway. Returns `None` if it did not answer.
+async fn read(shared: &Shared, cluster: &Cluster, member: &Member) -> Option<Vec<RecentMac>> {
+    let request = v1::ListMacsRequest { recent: true, page_size: PAGE_SIZE, ..Default::default() };
+    let call = Call {
+        caller: Caller::new(shared.host.name.as_str(), ApiRole::Viewer),
+        method: "/sluice.v1.GatewayState/ListMacs".to_owned(),
+        request: request.encode_to_vec().into(),
+    };
+    // Count from the request, so that two gateways cannot keep an entry alive between them.
+    let asked = shared.now();
+    let list = v1::ListMacsResponse::decode(cluster.relay(member, call).await.ok()?).ok()?;
+    // Releases up to 0.3.0 answer with their table. Of that, only the MACs behind external VTEPs are news.
+    let site = shared.site();
+    let is_external = |peer: &str| site.topology.tunnels.get(peer).is_some();
+    let macs = list.macs.iter().filter(|entry| {
+        entry.port.is_empty() || entry.port.strip_prefix('@').is_some_and(is_external)
+    });
+    Some(macs.filter_map(|entry| decode(entry, asked, Duration::ZERO)).collect())
 }

@@ -3,4 +3,6 @@
 mod switchover;
 mod takeover_monitor;
 
+pub use switchover::ReplayTarget;
+
 pub(super) use takeover_monitor::{record_flood, sample_unicast};

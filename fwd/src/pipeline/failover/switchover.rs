@@ -8,15 +8,26 @@ use bridge_model::compile::ISOLATED_GROUP;
 use bridge_model::types::{BridgePortRef, InterfaceId};
 use wire::tunnel::Mark;
 
+use crate::counters::PortSlot;
 use crate::events::{Copies, FrameOutcome};
 use crate::frame::{Frame, Io, TaggedBytes};
-use crate::image::{BridgePortImage, ClassEntry, ClassWord, Image, PeerImage};
+use crate::image::{BridgePortImage, ClassEntry, ClassWord, Image, PeerImage, Push};
+use crate::live::Lease;
 use crate::mac::Scalar;
 use crate::pipeline::egress::{Delivery, Egress, Flooding, Ingress, Origin};
 use crate::pipeline::lookup::destination;
 use crate::pipeline::parse::{Parsed, RxMeta};
 use crate::pipeline::{NO_INTERFACE, Worker};
 use crate::publication::Installed;
+
+/// Where a frame of a switchover goes.
+#[derive(Clone, Copy, Debug)]
+pub enum ReplayTarget {
+    /// Unchanged to a trunk's interface, and counted for this port.
+    Trunk(InterfaceId, PortSlot),
+    /// Into a bridge, as by [`Worker::relay`].
+    Bridge(BridgePortRef, Mark),
+}
 
 impl<F: Frame> Egress<F> {
     /// Copies a frame that is about to be dropped to the protocol thread.
@@ -84,6 +95,31 @@ impl<F: Frame> Egress<F> {
 }
 
 impl<F: Frame> Worker<F> {
+    /// Sends a frame that the control plane has replayed under a lease that ends at `until`. Rule L2 applies as to
+    /// received data, so no stall on the way can send it after another host has taken over.
+    pub fn replay<I: Io<Frame = F>>(
+        &mut self,
+        io: &mut I,
+        to: ReplayTarget,
+        frame: F,
+        until: u64,
+        now: u64,
+    ) {
+        if self.egress.deadline.rely_on(until, now) == Lease::Expired {
+            self.egress.counters.count_originated();
+            let origin = Origin { interface: NO_INTERFACE, port: PortSlot::UNATTRIBUTED, now };
+            return self.egress.drop(io, frame, DropReason::TrunkStandby, origin);
+        }
+        match to {
+            ReplayTarget::Trunk(interface, port) => {
+                self.egress.counters.count_originated();
+                let to = BridgePortImage::new(interface, u16::MAX, port, 0, Push::NONE, 0);
+                self.egress.queue_for(io, frame, &to, interface, now);
+            }
+            ReplayTarget::Bridge(from, mark) => self.relay(io, from, mark, frame),
+        }
+    }
+
     /// Forwards a control plane frame as if it had arrived on a bridge port, without learning. `frame` must have its
     /// classifying tags popped, and `mark` is sent to other hosts. Unknown unicast is dropped as
     /// [`DropReason::NoDestination`].
