@@ -232,12 +232,15 @@ impl Gateway {
     /// Whether workers forward a VID that another host could take.
     fn forwards_with_backup(&self, now: Duration) -> bool {
         let Some(assignments) = &self.assignments else { return false };
+        // A sibling that has just started becomes the backup as soon as it is steady.
+        let mut siblings = self.claims.of_siblings(now);
+        let has_sibling = siblings.any(|one| !one.flags.is_leaving && !one.flags.has_resigned);
         self.bases().any(|basis| {
             let (Basis::Lease((_, group)) | Basis::FirstAssignment((_, group))) = basis else {
                 return false;
             };
             let line = assignments.vlan_groups().get(group.index()).map(|group| group.pair);
-            line.is_some_and(|line| line.backup.is_some() && !line.is_alone())
+            line.is_some_and(|line| (line.backup.is_some() || has_sibling) && !line.is_alone())
                 && self.is_open(now, assignments.generation(), group)
         })
     }

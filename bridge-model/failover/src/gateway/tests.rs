@@ -1,4 +1,4 @@
-mod silence;
+mod siblings;
 
 use bridge_model::assignment::{Arbiters, Assignment, DfPair, DfTable, Incarnation};
 use bridge_model::compile::InterfaceView;

@@ -1,4 +1,4 @@
-//! Tests of two gateways that compare their underlays by claims.
+//! Tests of two gateways that exchange claims.
 
 use bridge_model::compile::Verdicts;
 
@@ -140,5 +140,24 @@ fn claim_of_a_silent_sibling_expires_without_any_event() {
         let gateway = bench.gateway.at(now);
         assert_eq!(gateway.is_present(&sibling), is_live);
         assert_eq!(gateway.peer_claims().contains_key(&sibling), is_live);
+    }
+}
+
+#[test]
+fn stop_waits_for_a_sibling_that_is_not_yet_the_backup() {
+    for is_drained in [false, true] {
+        let mut pair = Pair::new();
+        pair.benches[1].gateway.handle(pair.now, Event::Set(Setting::Drained(is_drained)));
+        pair.run([Answered; 2], STEP * 100);
+        let bench = &mut pair.benches[0];
+        bench.commit(assignment(2, [(10, unbacked(HERE))]), Some(paired(1)));
+        bench.set_lease(10, NOW);
+        bench.view.verdicts = Some(bench.gateway.claims.issue_verdicts());
+        bench.compile();
+        bench.publish();
+
+        let actions = bench.gateway.handle(pair.now, Event::Stop);
+
+        assert_eq!(matches!(actions.last(), Some(Action::Exit { .. })), is_drained);
     }
 }
