@@ -78,7 +78,8 @@ async fn request_drain(
         let deadline = *deadline.get_or_insert_with(|| {
             let seconds = BACKUP_WAIT.as_secs();
             print_note(&format!(
-                "the other gateway passes no frames yet; waiting up to {seconds} s for {awaited}"
+                "{}\n  waiting up to {seconds} s for {awaited} to change that",
+                status.message()
             ));
             Instant::now() + BACKUP_WAIT
         });

@@ -2,10 +2,10 @@
 
 from operator import methodcaller
 
-from ..netns import run as execute
+from ..netns import run as execute, wait_until
 from ..parts import Part, Tier, Weight
 from ..report import Report
-from .rack import sibling
+from .rack import PATIENCE, sibling
 from .redundancy_switches import DIRECT_CUT, Fault, inject
 from .two_switches import WEST, RingRack, Rstp, SpanRack, Stp
 
@@ -25,3 +25,5 @@ def run(report: Report) -> None:
     with SpanRack(report, Rstp) as rack:
         rack.form()
         inject(rack, DIRECT_CUT)
+        rack.check("status says that both gateways are now needed",
+                   wait_until(lambda: "pseudowire" in str(rack.messages(rack.HOSTS[0], "SINGLE_FAILURE")), PATIENCE, 0.3))

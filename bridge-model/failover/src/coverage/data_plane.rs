@@ -87,6 +87,7 @@ impl DataPlane<'_> {
                 (LegState::Missing, seen.missing),
                 (LegState::TreeBlocked, seen.blocked),
                 (LegState::Doubtful, seen.doubtful),
+                (LegState::Interconnecting, seen.interconnecting),
                 (LegState::Joined, seen.joined),
                 (LegState::Passing, seen.passing),
             ]);

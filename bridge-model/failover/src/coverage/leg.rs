@@ -24,6 +24,8 @@ pub enum LegState {
     Resigned,
     /// BFD is down with every peer that is not a gateway. Those peers may just be off.
     NoTunnel,
+    /// The tree has opened both ends of a pseudowire, which is therefore the path between the switches.
+    Interconnecting,
     /// A pseudowire joins the trunk to the other host's, and the VLAN uses whichever the tree leaves open.
     Joined,
     Passing,
@@ -33,7 +35,7 @@ pub enum LegState {
 
 impl LegState {
     /// The states that members report, each with its word on the wire.
-    pub const REPORTED: [(Self, &'static str); 10] = [
+    pub const REPORTED: [(Self, &'static str); 11] = [
         (Self::Blocked, "blocked"),
         (Self::NoUnderlay, "no-underlay"),
         (Self::Down, "down"),
@@ -42,13 +44,17 @@ impl LegState {
         (Self::TreeBlocked, "tree-blocked"),
         (Self::Doubtful, "doubtful"),
         (Self::NoTunnel, "no-tunnel"),
+        (Self::Interconnecting, "interconnecting"),
         (Self::Joined, "joined"),
         (Self::Passing, "passing"),
     ];
 
     /// Whether a VLAN may be moved to a leg in this state.
     pub const fn is_usable(self) -> bool {
-        matches!(self, Self::NoTunnel | Self::Joined | Self::Passing | Self::Assumed)
+        matches!(
+            self,
+            Self::NoTunnel | Self::Interconnecting | Self::Joined | Self::Passing | Self::Assumed
+        )
     }
 
     /// Whether frames are lost even if the tables forward them.
@@ -70,7 +76,7 @@ impl LegState {
             Self::Doubtful => format!("probes are lost between {trunk} and another trunk"),
             Self::Resigned => format!("the trunk, underlay or controller of {host} does not work"),
             Self::NoTunnel => format!("{host} reaches no compute host or VTEP"),
-            Self::Joined | Self::Passing | Self::Assumed => {
+            Self::Interconnecting | Self::Joined | Self::Passing | Self::Assumed => {
                 format!("{host} has a working trunk, but is not the forwarder")
             }
         }

@@ -170,7 +170,9 @@ impl Walk<'_> {
         let of_hosts = match legs[..] {
             // The VLANs must not read as safe while the hold time delays their verdict.
             [] if hosts.is_empty() => Some("no trunk starts to work".to_owned()),
-            [] => None,
+            [] => verdict.legs.iter().any(|leg| leg.state == LegState::Interconnecting).then(|| {
+                "a gateway or its trunk fails: the switches reach each other through the pseudowire".to_owned()
+            }),
             [leg, ..] if hosts.len() > 1 && leg.min_links > 1 => {
                 Some(format!("host {} fails: the LAG needs its links", either(&essential)))
             }

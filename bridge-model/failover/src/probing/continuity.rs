@@ -19,6 +19,8 @@ pub struct Continuity {
     pub doubtful: VlanSet,
     /// BPDUs cross the trunk's pseudowire, so the tree may have blocked either trunk. Overlaps the other sets.
     pub joined: VlanSet,
+    /// The `joined` VLANs in which both trunks deliver data.
+    pub interconnecting: VlanSet,
 }
 
 impl Continuity {

@@ -208,9 +208,12 @@ impl Transit {
 pub fn drain_obstacle(wire: &Pseudowire<'_>, legs: &[&Leg]) -> Option<String> {
     let (far, near): (Vec<&Leg>, Vec<&Leg>) =
         legs.iter().partition(|leg| leg.host == *wire.sibling);
-    if legs.iter().any(|leg| leg.state == LegState::Joined) {
+    if legs.iter().any(|leg| leg.state == LegState::Interconnecting) {
         let why = "spanning tree joins the switches through the pseudowire; repair their own link, or give it a lower cost";
         return Some(why.to_owned());
+    }
+    if legs.iter().any(|leg| leg.state == LegState::Joined) {
+        return Some("the pseudowire is not cut yet; see `sluice status --all-hosts`".to_owned());
     }
     let is_needed = near.iter().any(|leg| leg.passes() || leg.is_available());
     let is_open = far.iter().any(|leg| matches!(leg.state, LegState::Passing | LegState::NoTunnel));

@@ -201,7 +201,7 @@ impl Session {
 
     /// Returns the reason why this end cannot pass BPDUs, if there is one.
     fn obstacle(&self, now: Duration, readings: &Readings, drain: Drain) -> Option<State> {
-        if drain == Drain::Drained || drain != Drain::None && !self.joins_the_switches() {
+        if drain == Drain::Drained || drain != Drain::None && self.interconnected().is_empty() {
             return Some(State::Drained);
         }
         let Some(port) = &self.port else { return Some(State::TrunkDown) };
@@ -312,13 +312,10 @@ impl Session {
         self.port.as_ref().map(|port| port.active[0].union(&port.active[1])).unwrap_or_default()
     }
 
-    /// Whether both ports forward some VLAN, so that the pseudowire is its path between the switches.
-    fn joins_the_switches(&self) -> bool {
-        self.is_joined
-            && self
-                .far
-                .as_ref()
-                .is_some_and(|far| !far.active.intersection(&self.active()).is_empty())
+    /// The VLANs that both ports forward, so that the pseudowire is their path between the switches.
+    fn interconnected(&self) -> VlanSet {
+        let far = self.far.as_ref().filter(|_| self.is_joined);
+        far.map(|far| far.active.intersection(&self.active())).unwrap_or_default()
     }
 
     /// The time within which a claim arrives, if claims pass.
@@ -346,6 +343,7 @@ impl Session {
     pub(super) fn add_continuity(&self, now: Duration, found: &mut Continuity) {
         if self.state >= State::Listening {
             found.joined.clone_from(&self.linked);
+            found.interconnecting = self.interconnected();
         } else if self
             .port
             .as_ref()

@@ -252,6 +252,17 @@ fn mute_trunk_stays_cut_until_claims_pass_both_ways() {
 }
 
 #[test]
+fn vlan_is_interconnecting_while_both_ports_deliver_data() {
+    let mut pair = Pair::joined(BLOCKED);
+    for (seconds, east, count) in [(1, BLOCKED, 0), (1, ROOT_PORT, 1), (21, BLOCKED, 0)] {
+        pair.run(seconds, [DESIGNATED, east]);
+        let mut trunks = BTreeMap::new();
+        pair.machines[WEST].add_continuity(pair.now, &mut trunks);
+        assert_eq!(trunks["west"].interconnecting.len(), count);
+    }
+}
+
+#[test]
 fn prepared_drain_cuts_for_a_while_unless_the_tree_uses_the_pseudowire() {
     let mut pair = Pair::joined(BLOCKED);
     pair.drains[WEST] = Drain::Prepared(1);

@@ -1,6 +1,6 @@
 //! The end hosts' traffic, and the tests: no loop, no duplicate, traffic returns, and status is true.
 
-use failover::coverage::VlanState;
+use failover::coverage::{LegState, VlanState};
 
 use super::faults::STATUS_LAG;
 use super::protocol::{HELLO, State};
@@ -108,6 +108,10 @@ fn status_is_true(world: &mut World, vlan: usize) -> Verdict {
     let reached = SERVERS.iter().filter(|at| world.loss(vlan, [**at, COMPUTE]).is_none()).count();
     let attached = (0..2).filter(|at| (0..2).any(|host| world.is_plugged(*at, host))).count();
     let is_whole = world.hosts.iter().all(|host| host.faults.is_empty());
+    let is_open = |switch, port| world.switches.state(switch, port, vlan) == State::Forwarding;
+    let is_interconnect = world.plan.layout == Layout::Span
+        && (0..2).all(|at| is_open(at, at))
+        && !(0..2).all(|at| is_open(at, DIRECT));
     for host in
         (0..HOSTS).filter(|host| world.has_quorum(*host) && !world.has(*host, &[Kind::Pause]))
     {
@@ -115,9 +119,13 @@ fn status_is_true(world: &mut World, vlan: usize) -> Verdict {
         let coverage = &process.status.coverage;
         let verdict = coverage.verdicts.iter().find(|one| one.vids.contains(site::vids()[vlan]));
         let is_true = verdict.is_some_and(|verdict| match verdict.state {
-            VlanState::Redundant => reached >= attached.max(1),
+            VlanState::Redundant => reached >= attached.max(1) && !is_interconnect,
             VlanState::NoBackup => {
-                reached > 0 && !(is_whole && world.plan.arbitration == Arbitration::Majority)
+                // The evidence for an interconnect can outlast the run.
+                let was_interconnect =
+                    verdict.legs.iter().any(|leg| leg.state == LegState::Interconnecting);
+                let is_redundant = is_whole && world.plan.arbitration == Arbitration::Majority;
+                reached > 0 && (was_interconnect || !is_redundant)
             }
             VlanState::Unknown => !is_whole,
             VlanState::Down => reached < 2,
