@@ -48,8 +48,8 @@ pub use image::{Image, ImageError, ImageParts};
 pub use isa::time_stamp;
 pub use learner::{
     AnnounceResult, Backlog, Change, Changes, FlushedBridgePort, History, LEARN_RING, LearnCause,
-    Learner, LearnerOptions, LimitScope, MAX_MOVES, PinnedMac, PollOutcome, QUIET, Record,
-    Released, Step,
+    Learner, LearnerOptions, LimitScope, MAX_MOVES, PinnedMac, PollOutcome, QUIET,
+    RESTORED_LIFETIME, Record, Released, Step,
 };
 pub use live::LiveState;
 pub use pause::Pause;

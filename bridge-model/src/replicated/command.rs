@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use super::{
-    BadToken, ClusterId, LogVersion, Member, NodeId, Object, PendingConfirm, Record,
+    BadToken, ClusterId, LogVersion, MacBatch, Member, NodeId, Object, PendingConfirm, Record,
     RotationRefusal, RotationStep, Scope, Token, TokenDigest, WallTime,
 };
 use crate::assignment::Assignment;
@@ -115,6 +115,8 @@ pub enum Action {
     Revoke(String),
     /// Start a member's MAC announcements. The command's log index becomes the member's incarnation number.
     Begin(NodeId),
+    /// Change a member's stored MACs. Older releases read it as a change without edits, so it needs no log version.
+    StoreMacs(MacBatch),
     /// Replace the site.
     Restore(Box<Topology>),
     /// Install a new DF assignment, if its generation is the next one.

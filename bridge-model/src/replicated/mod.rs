@@ -14,6 +14,7 @@ mod command;
 mod drain;
 mod edit;
 mod history;
+mod macs;
 mod members;
 mod owners;
 mod pending;
@@ -35,6 +36,7 @@ pub use command::{
 };
 pub use drain::{Drain, Drill, Vlans};
 pub use history::{Cause, History, HistoryTruncated, Record};
+pub use macs::{MacBatch, MacPlace, MacPort, MacScan, StoredMacs};
 pub use members::{ClusterId, Member, MemberRole, Members};
 pub use requests::{AnsweredRequest, Outcome, Requests};
 pub use rotation::{
@@ -111,6 +113,8 @@ pub struct Replicated {
     pub drill: Option<Drill>,
     /// The member whose drain is being prepared, and the log index of the latest request for that.
     pub preparing_drain: Option<(NodeId, u64)>,
+    /// The only part in which members may differ: a release before 0.4.0 does not keep it.
+    pub stored_macs: StoredMacs,
     /// The CA rotation in progress, and the retired CAs.
     pub ca_state: Arc<CaState>,
     /// The highest log version of any command in the log, even a refused one. It never decreases, and every member
@@ -151,12 +155,17 @@ impl Replicated {
                 self.members.expel(*id)?;
                 self.further_addresses.remove(id);
                 self.drained.remove(id);
+                self.stored_macs.remove_member(*id);
                 self.advance_rotation();
             }
             Action::RewindClock => self.rewind_clock(index, command.at),
             Action::Mint(token) => self.tokens.mint(token, self.clock)?,
             Action::Revoke(name) => self.tokens.revoke(name)?,
             Action::Begin(id) => self.members.begin(*id, index)?,
+            Action::StoreMacs(batch) => {
+                self.members.get(batch.member).ok_or(Refusal::NoSuchMember(batch.member))?;
+                self.stored_macs.apply(batch);
+            }
             Action::Grant(assignment) => self.grant(assignment),
             Action::Drain { member, forced } => {
                 self.drain(*member, *forced, &command.author.name)?;

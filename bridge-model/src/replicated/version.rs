@@ -83,6 +83,7 @@ impl Action {
             | Self::Mint(_)
             | Self::Revoke(_)
             | Self::Begin(_)
+            | Self::StoreMacs(_)
             | Self::Grant(_)
             | Self::Drain { .. }
             | Self::Undrain(_)

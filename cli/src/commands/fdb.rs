@@ -103,6 +103,7 @@ fn table(macs: &[Mac], wide: bool) -> Table {
         let state = match entry.origin() {
             Origin::Static => "static",
             Origin::Learned if !entry.controller.is_empty() => entry.controller.as_str(),
+            Origin::Learned if entry.restored() => "restored",
             Origin::Learned => "learned",
             Origin::Unspecified => "unknown",
         };

@@ -16,5 +16,6 @@ pub mod nic_link;
 pub mod protocols;
 pub mod recent_macs;
 pub mod site_store;
+pub mod stored_macs;
 pub mod transit;
 pub mod trunk_frames;

@@ -24,6 +24,7 @@ use crate::drivers::link_watchdog::LinkWatchdog;
 use crate::drivers::mac_sync;
 use crate::drivers::recent_macs;
 use crate::drivers::site_store::CLUSTER_FOLDER;
+use crate::drivers::stored_macs;
 use crate::startup::control_socket;
 use crate::startup::engine::{self, Engine};
 use crate::startup::exit::{Exit, FatalError};
@@ -73,6 +74,7 @@ pub fn run(node_path: &Path) -> Result<(), FatalError> {
         let (shared, keeper) = (Arc::clone(&engine.shared), Arc::clone(&engine.leases));
         let recovery = Recovery::start(shared, keeper, &engine.listeners.state);
         let cluster = Cluster::start(options(&engine)?).await.map_err(|why| error(&why))?;
+        tokio::spawn(stored_macs::run(Arc::clone(&engine.shared), cluster.clone()));
         let local = Arc::new(Local::new(
             Arc::clone(&engine.shared),
             engine.control.clone(),

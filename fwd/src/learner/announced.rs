@@ -115,7 +115,7 @@ impl Learner {
             self.announced.remove(fid, mac);
             return AnnounceResult::Refused;
         }
-        let learned = self.writer.learn(&event);
+        let learned = self.learn(&event);
         self.recorder.record_learned(&image, &event, learned, LearnCause::Announcement);
         match learned {
             Learned::New | Learned::Moved { .. } | Learned::Same => {

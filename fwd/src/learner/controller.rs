@@ -67,7 +67,11 @@ impl Learner {
         is_wanted: impl Fn(&EntryView) -> bool,
     ) -> (Vec<EntryView>, Option<u64>) {
         let end = from.saturating_add(count.max(1));
-        let entries = self.writer.entries_in(from..end).filter(is_wanted).collect();
+        let entries = self
+            .writer
+            .entries_in(from..end)
+            .filter(|entry| !self.is_unconfirmed(entry) && is_wanted(entry))
+            .collect();
         (entries, (end < self.writer.buckets()).then_some(end))
     }
 }

@@ -100,6 +100,21 @@ impl Limits {
         !(port_full || fid_full)
     }
 
+    /// Whether one more MAC leaves half of each limit free. Restored MACs must not keep real ones out.
+    pub(super) fn is_half_free(
+        &self,
+        writer: &MacWriter,
+        image: &Image,
+        fid: Fid,
+        slot: PortSlot,
+    ) -> bool {
+        self.fids.get(&fid).is_none_or(|limit| learned_in_fid(writer, image, fid) < limit / 2)
+            && self
+                .ports
+                .get(&slot)
+                .is_none_or(|limit| writer.learned_by_port(PortId(slot.0)) < limit / 2)
+    }
+
     /// Notes the limits that have refused a MAC since the last call, and forgets those that no longer do.
     pub(super) fn collect_refusals(&mut self, now: Duration, live: &LiveState) {
         let fids = self.fids.iter().filter(|(fid, _)| live.fid_refusals.take(fid.index()));

@@ -18,6 +18,7 @@ mod flapping;
 mod history;
 mod journal;
 mod limits;
+mod restored;
 mod retired;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,6 +46,8 @@ use journal::Journal;
 pub use journal::{Change, Changes};
 pub use limits::LimitScope;
 use limits::Limits;
+pub use restored::RESTORED_LIFETIME;
+use restored::Restored;
 pub use retired::Released;
 use retired::Retired;
 
@@ -143,6 +146,7 @@ pub struct Learner {
     journal: Journal,
     recorder: Recorder,
     announced: Announced,
+    restored: Restored,
     flapping: Flapping,
     max_log2: u32,
     grown: bool,
@@ -171,6 +175,7 @@ impl Learner {
             journal: Journal::default(),
             recorder: Recorder::default(),
             announced: Announced::default(),
+            restored: Restored::default(),
             flapping: Flapping::default(),
             max_log2: options.max_log2_buckets,
             grown: false,
@@ -343,6 +348,7 @@ impl Learner {
         self.review_pins(now, &mut outcome);
         self.advance_clock(now);
         self.drain(EVENTS_PER_POLL, now, &mut outcome);
+        self.review_restored(now, &mut outcome);
         self.sweep(now, &mut outcome);
         self.grow(&mut outcome);
         self.limits.resume(now, &self.live);
@@ -406,7 +412,7 @@ impl Learner {
             outcome.refused += 1;
             return;
         }
-        let learned = self.writer.learn(event);
+        let learned = self.learn(event);
         self.recorder.record_learned(image, event, learned, evidence);
         let learned = match learned {
             // A worker moved a stale entry that a flush left for the sweep. Count this as a new MAC, not as a move.
@@ -448,9 +454,7 @@ impl Learner {
         if !self.journal.is_kept() {
             return;
         }
-        let from = image.bridge_port(image.fid(event.fid).bridge_ports, event.bridge_port);
-        let is_first_hand = from
-            .is_some_and(|from| image.peer(from).is_none_or(|(peer, _)| !peer.is_host()))
+        let is_first_hand = is_first_hand(image, event.fid, event.bridge_port)
             && !self.statics.contains_key(&(event.fid, event.mac));
         self.journal.record(event.fid, event.mac, is_first_hand.then_some(event.bridge_port));
     }
@@ -547,15 +551,17 @@ impl Learner {
         true
     }
 
-    /// Returns the entry of a MAC, unless it is expired or stale.
+    /// Returns the entry of a MAC, unless it is expired, stale or [unconfirmed](Self::is_unconfirmed).
     pub fn get(&self, fid: Fid, mac: IndividualMac) -> Option<EntryView> {
-        self.writer.get(fid, mac.get().to_u64()).filter(|entry| self.is_valid(entry))
+        self.writer
+            .get(fid, mac.get().to_u64())
+            .filter(|entry| self.is_valid(entry) && !self.is_unconfirmed(entry))
     }
 
     /// Returns all valid entries, in no particular order. Entries of removed bridge ports are skipped even before they
     /// are swept.
     pub fn entries(&self) -> impl Iterator<Item = EntryView> {
-        self.writer.entries().filter(|entry| self.is_valid(entry))
+        self.writer.entries().filter(|entry| self.is_valid(entry) && !self.is_unconfirmed(entry))
     }
 
     fn is_valid(&self, entry: &EntryView) -> bool {
@@ -588,6 +594,12 @@ impl Learner {
     pub fn statistics(&self) -> Statistics {
         self.writer.statistics()
     }
+}
+
+/// Whether a bridge port is on this host or leads to an external VTEP, rather than to another host.
+fn is_first_hand(image: &Image, fid: Fid, bridge_port: BridgePortId) -> bool {
+    let port = image.bridge_port(image.fid(fid).bridge_ports, bridge_port);
+    port.is_some_and(|port| image.peer(port).is_none_or(|(peer, _)| !peer.is_host()))
 }
 
 /// Whether a bridge port is on this host, rather than a tunnel.

@@ -174,7 +174,13 @@ impl MacWriter {
     }
 
     /// Applies a worker's learn event.
+    #[inline]
     pub fn learn(&mut self, event: &LearnEvent) -> Learned {
+        self.learn_idle(event, 0)
+    }
+
+    /// Like [`learn`](Self::learn), as if the MAC had then been idle for so many ageing steps.
+    pub fn learn_idle(&mut self, event: &LearnEvent, idle_steps: u8) -> Learned {
         if !is_unicast_mac(event.mac) || !is_valid_bridge_port(event.bridge_port) {
             return Learned::Refused(Refusal::Invalid);
         }
@@ -183,7 +189,7 @@ impl MacWriter {
             return Learned::Moved { from };
         }
         let key = self.live.table.hash(event.fid, event.mac);
-        let age = self.ages.epoch(event.fid, key);
+        let age = AgeEpoch::new(self.ages.epoch(event.fid, key).number().wrapping_sub(idle_steps));
         if let Some((_, seen)) = self.newest().get(key) {
             return self.learn_known(event, key, seen, age);
         }

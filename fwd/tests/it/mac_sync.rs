@@ -1,4 +1,4 @@
-//! MAC sync in the learner: the journal of local MACs, and MACs that other hosts announce.
+//! MAC sync in the learner: the journal of local MACs, MACs that other hosts announce, and restored ones.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use bridge_model::compile::{BridgePortKey, Domain};
 use bridge_model::site;
 use bridge_model::types::{BridgePortId, Fid, IndividualMac, InterfaceId, MacAddr, Name};
 use fwd::mac::Isa;
-use fwd::{AnnounceResult, Change};
+use fwd::{AnnounceResult, Change, RESTORED_LIFETIME};
 use oracle::generate::{self, name};
 
 use crate::bench::Bench;
@@ -254,4 +254,73 @@ fn m2_bridge_without_learning_ignores_announcements() {
     assert_eq!(announce(&mut bench, FAR, "h2"), AnnounceResult::LearningOff);
     assert_eq!((learned_on(&bench, FAR), bench.learner.announced_count()), (None, 0));
     assert_eq!(learned_on(&bench, AWAY), Some(host(&bench, "h2").1), "a static MAC stays");
+}
+
+fn restore(bench: &mut Bench, mac: u64, on: &str) {
+    let (fid, bridge_port) = port(bench, on);
+    bench.learner.restore(fid, end_host(mac), bridge_port, NOW);
+}
+
+fn unconfirmed(bench: &Bench) -> Vec<u64> {
+    bench.learner.unconfirmed_entries().map(|entry| entry.mac).collect()
+}
+
+#[test]
+fn restored_mac_gets_unicast_but_is_not_announced_and_ends_early() {
+    let site = site::parse("site.yaml", &SITE.replace("60s", "600s")).unwrap();
+    let mut bench = bench();
+    bench.reconfigure(site, generate::view(), NOW);
+    changes(&mut bench);
+    restore(&mut bench, ANN, "a2");
+    bench.learn(NOW);
+    assert_eq!(
+        (changes(&mut bench), local(&bench), learned_on(&bench, ANN)),
+        (vec![], vec![], None)
+    );
+    assert!(bench.learner.entries().all(|entry| entry.is_static));
+
+    let mut frame = [&ANN.to_be_bytes()[2..], &FAR.to_be_bytes()[2..], &[0x08, 0x00]].concat();
+    frame.resize(100, 0x5a);
+    let seen = bench.frame(NOW, A3, &frame);
+    assert_eq!((seen.sent, seen.dropped), (vec![(A2, frame)], vec![]));
+
+    bench.learn(NOW + RESTORED_LIFETIME);
+    assert_eq!(bench.learner.learned_in_fid(port(&bench, "a2").0), 1, "only the sender is left");
+}
+
+#[test]
+fn any_frame_makes_a_restored_mac_a_learned_one() {
+    for (interface, on) in [(A2, "a2"), (A3, "a3")] {
+        let mut bench = bench();
+        restore(&mut bench, ANN, "a2");
+        send_from(&mut bench, NOW, ANN, interface);
+        bench.learn(NOW + RESTORED_LIFETIME);
+
+        let at = Some(port(&bench, on).1);
+        assert_eq!((changes(&mut bench), learned_on(&bench, ANN)), (vec![(ANN, at)], at));
+    }
+}
+
+#[test]
+fn announcement_wins_over_an_earlier_or_later_restore() {
+    let mut bench = bench();
+    restore(&mut bench, FAR, "a2");
+    announce(&mut bench, FAR, "h2");
+    restore(&mut bench, FAR, "a3");
+    bench.learn(NOW + RESTORED_LIFETIME);
+
+    assert_eq!(learned_on(&bench, FAR), Some(host(&bench, "h2").1));
+}
+
+#[test]
+fn restore_skips_a_disputed_mac_and_leaves_half_of_a_limit() {
+    let site = site::parse("site.yaml", &SITE.replace("eth2}", "eth2, macLimit: 4}")).unwrap();
+    let mut bench = Bench::new(site, generate::view(), Isa::detect());
+    for (mac, on) in
+        [(FAR, "a2"), (FAR, "a3"), (ANN, "a2"), (ANN, "a2"), (ANN + 1, "a2"), (ANN + 2, "a2")]
+    {
+        restore(&mut bench, mac, on);
+    }
+
+    assert_eq!(unconfirmed(&bench), [ANN, ANN + 1]);
 }

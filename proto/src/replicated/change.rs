@@ -27,6 +27,7 @@ impl From<&Change> for cluster::Change {
             expected_revision: change.preconditions.revision.map(|revision| revision.0),
             guards: change.preconditions.etags.iter().map(guard).collect(),
             trial_ms: change.confirm_timeout.map(ms),
+            macs: None,
         }
     }
 }

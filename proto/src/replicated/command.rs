@@ -7,8 +7,8 @@ use bridge_model::types::Revision;
 
 use super::record::scoped_author;
 use super::{
-    Read, change, decode_assignment, fixed_bytes, member, ms, newer, readable, required, rotation,
-    site, token,
+    Read, change, decode_assignment, fixed_bytes, macs, member, ms, newer, readable, required,
+    rotation, site, token,
 };
 use crate::cluster;
 use crate::cluster::command::Action as Wire;
@@ -36,6 +36,9 @@ impl From<&Action> for Wire {
     fn from(action: &Action) -> Self {
         match action {
             Action::Change(change) => Self::Change(change.into()),
+            Action::StoreMacs(batch) => {
+                Self::Change(cluster::Change { macs: Some(batch.into()), ..Default::default() })
+            }
             Action::Confirm(revision) => Self::Confirm(cluster::Confirm { revision: revision.0 }),
             Action::Revert { revision, expired } => {
                 Self::Revert(cluster::Revert { revision: revision.0, expired: *expired })
@@ -122,6 +125,9 @@ fn action(path: &str, version: u32, wire: &Wire) -> Read<Action> {
         member(&at(field), required(&at(field), wire)?)
     };
     Ok(match wire {
+        Wire::Change(cluster::Change { macs: Some(wire), .. }) => {
+            Action::StoreMacs(macs::batch(&at("change.macs"), wire)?)
+        }
         Wire::Change(wire) => Action::Change(change(&at("change"), version, wire)?),
         Wire::Confirm(wire) => Action::Confirm(Revision(wire.revision)),
         Wire::Revert(wire) => {

@@ -10,6 +10,7 @@ mod assignment;
 mod change;
 mod command;
 mod failure;
+mod macs;
 mod members;
 mod record;
 mod refusal;

@@ -12,7 +12,8 @@ use bridge_model::types::{Revision, SharedMap};
 use super::command::request_id;
 use super::rotation::{cas_to_wire, decode_cas};
 use super::{
-    Read, decode_assignments, each, fixed_bytes, member, ms, readable, record, required, token,
+    Read, decode_assignments, each, fixed_bytes, macs, member, ms, readable, record, required,
+    token,
 };
 use crate::cluster;
 use crate::failure::BadField;
@@ -75,6 +76,7 @@ impl From<&Replicated> for cluster::State {
             rights: state.assignments.as_deref().map(Into::into),
             drained: state.drained.iter().map(drained_to_wire).collect(),
             drill: state.drill.as_ref().map(drill_to_wire),
+            stored_macs: macs::stored_to_wire(&state.stored_macs),
             authorities: cas_to_wire(&state.ca_state),
             preparing_drain: state.preparing_drain.map(|(member, _)| member.0),
             preparing_drain_index: state.preparing_drain.map_or(0, |(_, index)| index),
@@ -174,6 +176,7 @@ pub fn state(path: &str, message: &cluster::State) -> Read<Replicated> {
             Some(wire) => Some(Arc::new(decode_assignments(&at("rights"), wire)?)),
         },
         drained: message.drained.iter().map(drained).collect(),
+        stored_macs: macs::stored(&at("stored_macs"), &message.stored_macs)?,
         ca_state: Arc::new(decode_cas(&at("authorities"), message.authorities.as_ref())?),
         preparing_drain: message
             .preparing_drain

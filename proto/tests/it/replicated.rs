@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bridge_model::replicated::{
     Action, Answer, Author, Cause, Changed, Etag, NodeId, PendingConfirm, Refusal, WallTime,
 };
-use bridge_model::replicated::{Command, Replicated};
+use bridge_model::replicated::{Command, MacBatch, Replicated};
 use bridge_model::site as site_file;
 use bridge_model::topology::{Kind, ObjectRef};
 use bridge_model::types::Revision;
@@ -90,6 +90,21 @@ fn begin() -> cluster::Command {
         action: Action::Begin(NodeId(1)),
     };
     (&command).into()
+}
+
+#[test]
+fn mac_batch_changes_nothing_for_a_release_that_skips_it() {
+    let batch = MacBatch { member: NodeId(1), removed: Vec::new(), added: Vec::new() };
+    let own = Command { action: Action::StoreMacs(batch), ..command("", &begin()).unwrap() };
+    let mut message = cluster::Command::from(&own);
+    let Some(cluster::command::Action::Change(change)) = &mut message.action else { panic!() };
+    change.macs = None;
+
+    let mut states = [Replicated::default(), Replicated::default()];
+    states[0].apply(1, &own);
+    states[1].apply(1, &command("", &message).unwrap());
+
+    assert_eq!((message.version, &states[0]), (1, &states[1]));
 }
 
 fn empty_state() -> cluster::State {

@@ -62,6 +62,7 @@ fn may_propose(from: NodeId, role: Option<MemberRole>, action: &Action) -> bool 
         // Only the leader's timer may expire a commit-confirmed change.
         Action::Revert { expired, .. } => !expired,
         Action::Begin(id) => *id == from,
+        Action::StoreMacs(batch) => batch.member == from,
         Action::Amend(member) => member.id == from,
         // The member that admits a host registers its addresses.
         Action::Advertise { member, .. } => {
@@ -88,7 +89,7 @@ fn may_propose(from: NodeId, role: Option<MemberRole>, action: &Action) -> bool 
 
 #[cfg(test)]
 mod tests {
-    use bridge_model::replicated::{Change, RotationPhase};
+    use bridge_model::replicated::{Change, MacBatch, RotationPhase};
     use bridge_model::types::Revision;
 
     use super::*;
@@ -98,6 +99,7 @@ mod tests {
         let me = NodeId(7);
         let phase = RotationPhase::Trust;
         let done = |member| Action::Rotate(Box::new(RotationStep::Done { member, id: 1, phase }));
+        let macs = |member| Action::StoreMacs(MacBatch { member, removed: vec![], added: vec![] });
         let host = |action: &Action| may_propose(me, Some(MemberRole::Host), action);
         let gateway = |action: &Action| may_propose(me, Some(MemberRole::Gateway), action);
         for action in [
@@ -106,6 +108,7 @@ mod tests {
             Action::Revert { revision: Revision(3), expired: false },
             Action::Begin(me),
             done(me),
+            macs(me),
         ] {
             assert!(host(&action) && gateway(&action), "{action:?}");
         }
@@ -120,6 +123,7 @@ mod tests {
         }
         for action in [
             done(NodeId(8)),
+            macs(NodeId(8)),
             Action::Begin(NodeId(8)),
             Action::Revert { revision: Revision(3), expired: true },
         ] {

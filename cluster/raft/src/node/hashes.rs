@@ -91,8 +91,10 @@ impl Shared {
         let applied = self.applied_state.borrow().clone();
         let hashed = self.store.run_blocking(move || {
             let _permit = permit;
-            let bytes = encode_state(&applied.state).encode_to_vec();
-            (applied.index, Sha256::digest(bytes).into())
+            let mut state = encode_state(&applied.state);
+            // A member that runs an older release, or has run one, lacks the stored MACs.
+            state.stored_macs.clear();
+            (applied.index, Sha256::digest(state.encode_to_vec()).into())
         });
         hashed.await.map_err(|why| why.to_string())
     }

@@ -59,6 +59,11 @@ pub(super) fn cluster(backend: &dyn Backend, applied: Revision) -> v1::Cluster {
         log_version: state.log_version.get(),
         failover: Some((&timers_in_force(&state)).into()),
         vlans: site_verdict(coverage),
+        stored_macs: state
+            .stored_macs
+            .iter()
+            .map(|(.., macs)| macs.len() as u64)
+            .reduce(u64::saturating_add),
     }
 }
 

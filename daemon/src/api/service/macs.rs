@@ -189,6 +189,7 @@ fn message(site: &SiteView, entry: &EntryView) -> Option<v1::Mac> {
         idle_max: idle.filter(|_| !entry.is_static),
         payload_vid: payload_vid.map(raw),
         controller: String::new(),
+        restored: None,
     })
 }
 
@@ -214,7 +215,8 @@ fn mark_controller(shared: &Shared, site: &SiteView, macs: &mut [v1::Mac]) {
 fn find(shared: &Shared, site: &SiteView, filter: &Filter) -> Vec<EntryView> {
     let mut entries: Vec<EntryView> = {
         let learning = shared.learning.lock();
-        learning.learner.entries().filter(|entry| filter.matches_entry(entry)).collect()
+        let all = learning.learner.entries().chain(learning.learner.unconfirmed_entries());
+        all.filter(|entry| filter.matches_entry(entry)).collect()
     };
     // Resolve names only if the filter needs them: it is slow for a million entries.
     if filter.needs_location() {
@@ -258,7 +260,19 @@ pub(super) fn list(
     }
     ranked.sort_unstable_by_key(|(rank, _)| *rank);
     let next = ranked.last().filter(|_| !is_last).map(|(rank, _)| order.token(*rank));
-    let mut macs: Vec<_> = ranked.iter().filter_map(|(_, entry)| message(&site, entry)).collect();
+    let unconfirmed: Vec<bool> = {
+        let learning = shared.learning.lock();
+        ranked.iter().map(|(_, entry)| learning.learner.is_unconfirmed(entry)).collect()
+    };
+    let macs = ranked.iter().zip(unconfirmed).filter_map(|((_, entry), is_unconfirmed)| {
+        let mac = message(&site, entry)?;
+        Some(if is_unconfirmed {
+            v1::Mac { restored: Some(true), idle_max: None, ..mac }
+        } else {
+            mac
+        })
+    });
+    let mut macs: Vec<_> = macs.collect();
     mark_controller(shared, &site, &mut macs);
     Ok(v1::ListMacsResponse {
         macs,

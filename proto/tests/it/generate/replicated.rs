@@ -8,13 +8,13 @@ use bridge_model::assignment::{
 };
 use bridge_model::replicated::{
     Action, Answer, AnsweredRequest, ApiRole, Author, CaId, CaState, Cause, Change, Changed,
-    ClusterId, Command, Drain, Drill, Edit, Etag, History, LogVersion, Member, MemberRole, Members,
-    NodeId, ObjectChange, Outcome, PendingConfirm, Preconditions, Presence, Purpose, Record,
-    Replacement, Replicated, RequestId, Requests, Rotation, RotationPhase, RotationStep, Scope,
-    Stamp, Token, TokenDigest, Tokens, WallTime,
+    ClusterId, Command, Drain, Drill, Edit, Etag, History, LogVersion, MacBatch, MacPlace, MacPort,
+    Member, MemberRole, Members, NodeId, ObjectChange, Outcome, PendingConfirm, Preconditions,
+    Presence, Purpose, Record, Replacement, Replicated, RequestId, Requests, Rotation,
+    RotationPhase, RotationStep, Scope, Stamp, StoredMacs, Token, TokenDigest, Tokens, WallTime,
 };
-use bridge_model::topology::Kind;
-use bridge_model::types::{Revision, VlanId};
+use bridge_model::topology::{Kind, LinkKey};
+use bridge_model::types::{IndividualMac, MacAddr, Name, Revision, VlanId};
 use proptest::collection::{btree_map, btree_set, vec};
 use proptest::option;
 use proptest::prelude::*;
@@ -236,6 +236,7 @@ fn action() -> BoxedStrategy<Action> {
         1 => token().prop_map(Action::Mint),
         1 => text().prop_map(Action::Revoke),
         1 => id().prop_map(Action::Begin),
+        1 => mac_batch().prop_map(Action::StoreMacs),
         1 => topology().prop_map(|topology| Action::Restore(Box::new(topology))),
         1 => assignment().prop_map(|current| Action::Grant(Box::new(current))),
         1 => (id(), any::<bool>()).prop_map(|(member, forced)| Action::Drain { member, forced }),
@@ -246,6 +247,25 @@ fn action() -> BoxedStrategy<Action> {
             .prop_map(|(member, gateway)| Action::Drill { member, gateway }),
     ]
     .boxed()
+}
+
+fn mac_batch() -> BoxedStrategy<MacBatch> {
+    let vid = || (1..=4094_u16).prop_map(|raw| VlanId::new(raw).unwrap());
+    let link = (name(), vid(), option::of(vid()))
+        .prop_map(|(gateway_bridge, vid, inner_vid)| LinkKey { gateway_bridge, vid, inner_vid });
+    let port = prop_oneof![
+        name().prop_map(MacPort::Named),
+        name().prop_map(|tunnel| MacPort::Named(Name::of_peer(&tunnel))),
+        link.prop_map(MacPort::Segment),
+    ];
+    let place = (name(), option::of(vid()), port)
+        .prop_map(|(bridge, payload_vid, port)| MacPlace { bridge, payload_vid, port });
+    let mac =
+        (1..1_u64 << 40).prop_map(|raw| IndividualMac::try_from(MacAddr::from_u64(raw)).unwrap());
+    let sets = vec((place, vec(mac, 0..3)), 0..3).boxed();
+    (id(), sets.clone(), sets)
+        .prop_map(|(member, removed, added)| MacBatch { member, removed, added })
+        .boxed()
 }
 
 /// Generates any command.
@@ -325,8 +345,10 @@ pub(crate) fn state() -> BoxedStrategy<Replicated> {
     let aside = (btree_map(id(), drain, 0..3), option::of(drill), ca_state());
     let rest = (trial, confirmed, option::of(assignments()), aside, log_version());
     let further = vec((id(), vec(text(), 1..3)), 0..3);
-    (cluster, further, site, (time(), any::<u64>()), vec(remembered(), 0..3), rest)
-        .prop_map(|(cluster, further, site, (clock, rewound), requests, rest)| {
+    (cluster, further, site, (time(), any::<u64>()), vec(remembered(), 0..3), mac_batch(), rest)
+        .prop_map(|(cluster, further, site, (clock, rewound), requests, macs, rest)| {
+            let mut stored_macs = StoredMacs::default();
+            stored_macs.apply(&macs);
             let (cluster, members, expelled, tokens) = cluster;
             let (trial, confirmed, df_assignments, (drained, drill, authorities), log_version) =
                 rest;
@@ -352,6 +374,7 @@ pub(crate) fn state() -> BoxedStrategy<Replicated> {
                 drained,
                 preparing_drain: drill.as_ref().map(|one| (one.member, !one.index)),
                 drill,
+                stored_macs,
                 ca_state: Arc::new(authorities),
                 log_version,
             }

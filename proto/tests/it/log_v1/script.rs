@@ -133,7 +133,13 @@ pub(crate) fn action(item: &Value, labels: &Labels, now_ms: u64) -> Action {
             changed: labels.index(label),
         };
         let (guards, trial_ms) = (etags.into_iter().map(guard).collect(), item["trial"].as_u64());
-        return Action::Change(cluster::Change { edits, expected_revision, guards, trial_ms });
+        return Action::Change(cluster::Change {
+            edits,
+            expected_revision,
+            guards,
+            trial_ms,
+            macs: None,
+        });
     }
     let index = || labels.index(argument.get("member").unwrap_or(argument));
     match verb.as_str() {

@@ -1,0 +1,71 @@
+//! Fills the MAC table from the store.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use bridge_model::replicated::Replicated;
+use bridge_model::types::{BridgePortId, Fid, IndividualMac};
+use cluster::host::Cluster;
+use parking_lot::MutexGuard;
+use tokio::time::{sleep, timeout};
+
+use super::places;
+use crate::state::Shared;
+
+/// How long after the start a bridge port that appears, as with a lease, still gets its MACs.
+const WINDOW: Duration = Duration::from_secs(60);
+const POLL: Duration = Duration::from_millis(10);
+const RETRY: Duration = Duration::from_secs(1);
+/// MACs that are restored under one lock of the learner.
+const SLICE: usize = 2048;
+
+/// Returns when every restored MAC is confirmed or gone. Until then a scan would take them out of the store.
+pub(super) async fn run(shared: &Shared, cluster: &Cluster) {
+    // The host's own copy needs no leader, but may lack the last batches.
+    let own = cluster.state();
+    let newest = async {
+        loop {
+            match cluster.read().await {
+                Ok(state) if state.stored_macs == own.stored_macs => break,
+                Ok(state) => break restore_all(shared, &state).await,
+                Err(_) => sleep(RETRY).await,
+            }
+        }
+    };
+    _ = timeout(WINDOW, async { tokio::join!(restore_all(shared, &own), newest) }).await;
+    while shared.learning.lock().learner.unconfirmed_entries().next().is_some() {
+        sleep(RETRY).await;
+    }
+}
+
+/// Restores each place once, as soon as the tables have a bridge port for it.
+async fn restore_all(shared: &Shared, state: &Replicated) {
+    let (mut pending, mut tried) = (state.stored_macs.iter().collect::<Vec<_>>(), None);
+    while !pending.is_empty() {
+        let site = shared.site();
+        if tried.replace(site.epoch) != Some(site.epoch) {
+            pending.retain(|(member, place, macs)| {
+                let owner = state.members.get(*member);
+                let at = owner
+                    .and_then(|owner| places::bridge_port(&site.numbering, &owner.name, place));
+                at.inspect(|at| restore(shared, *at, macs)).is_none()
+            });
+        }
+        drop(site);
+        sleep(POLL).await;
+    }
+}
+
+fn restore(
+    shared: &Shared,
+    (fid, bridge_port): (Fid, BridgePortId),
+    macs: &BTreeSet<IndividualMac>,
+) {
+    let (now, mut learning) = (shared.now(), shared.learning.lock());
+    for (number, mac) in (1..).zip(macs) {
+        learning.learner.restore(fid, *mac, bridge_port, now);
+        if number % SLICE == 0 {
+            MutexGuard::bump(&mut learning);
+        }
+    }
+}

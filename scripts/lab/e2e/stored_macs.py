@@ -1,0 +1,116 @@
+"""A site whose hosts are all killed floods no unicast to the MACs that had settled: `./scripts/soak restart`."""
+
+import contextlib
+import time
+
+from ..capture import Port
+from ..netns import LabError, wait_until
+from ..parts import IS_THOROUGH, Part, Tier
+from ..report import Report
+from ..wire import Tag, ethernet
+from .pair import COMPUTE, GATEWAYS, VID, WITNESS, Pair
+
+PART = Part(command="soak restart", tier=Tier.CI)
+_PER_SIDE = 50_000 if IS_THOROUGH else 2000
+_BURST = 100
+_ETHERTYPE = 0x88B5
+_PATIENCE = 120.0
+# Two scans of the MAC table.
+_QUIET_SECONDS = 22
+_MEASURED_SECONDS = 5
+
+
+class Side:
+    """The end hosts behind one port. Only number 0 speaks after the restart."""
+
+    def __init__(self, port: Port, number: int, vid: int | None) -> None:
+        self.port, self._prefix, self._tags = port, f"02:00:{number:02x}", (Tag(vid),) if vid else ()
+
+    def mac(self, host: int) -> str:
+        return f"{self._prefix}:{host.to_bytes(3, 'big').hex(':')}"
+
+    def send(self, host: int, to: str, number: int = 0) -> None:
+        self.port.send(ethernet(to, self.mac(host), _ETHERTYPE, number.to_bytes(46, "big"), self._tags))
+
+
+class Traffic:
+    """Numbered unicast between the sides, to silent end hosts. The `bystanders` get only flooded frames."""
+
+    def __init__(self, sides: list[Side], bystanders: list[Port]) -> None:
+        self._sides, self._bystanders, self.count = sides, bystanders, 0
+
+    def send(self, seconds: float) -> None:
+        for _ in range(round(seconds * 200)):
+            for source, target in (self._sides, self._sides[::-1]):
+                self.count += 1
+                source.send(0, target.mac(1 + self.count * 7919 % (_PER_SIDE - 1)), self.count)
+            time.sleep(0.005)
+
+    def since(self, first: int) -> tuple[int, int]:
+        """How many of the frames after `first` have arrived, and how many of those were flooded."""
+        arrived, flooded = (
+            {number for port in ports for frame in port.recorder.since()
+             if first < (number := int.from_bytes(frame.payload, "big")) <= self.count}
+            for ports in ([side.port for side in self._sides], self._bystanders))
+        return len(arrived), len(arrived & flooded)
+
+
+def _known(pair: Pair) -> list[int]:
+    return [int(host.read("macs", check=False, pageSize=1).get("totalSize", 0)) for host in pair.gateways.values()]
+
+
+def _teach(pair: Pair, sides: list[Side]) -> bool:
+    """Each end host sends to number 0 of its own side, so that little is flooded."""
+    for host in range(_PER_SIDE):
+        for side in sides:
+            side.send(host, side.mac(0))
+        if host % _BURST == 0:
+            time.sleep(0.02)
+    return bool(wait_until(lambda: min(_known(pair)) >= 2 * _PER_SIDE, 3, 0.3))
+
+
+def _restart(report: Report, pair: Pair, traffic: Traffic) -> None:
+    for name in (*pair.HOSTS, WITNESS):
+        pair.kill(name)
+    for host in pair.gateways.values():
+        host.restart(ready=False)
+    pair.witness.start()
+
+    def passes() -> bool:
+        first = traffic.count
+        traffic.send(0.2)
+        return traffic.since(first)[0] > (traffic.count - first) * 3 / 4
+
+    report.check("after kill -9 of every host, frames pass again", wait_until(passes, _PATIENCE, 0))
+    traffic.send(_MEASURED_SECONDS)
+    arrived, flooded = traffic.since(0)
+    report.say(f"{flooded} of the first {arrived} frames that arrived were flooded")
+    first = traffic.count
+    traffic.send(1)
+    arrived, flooded = traffic.since(first)
+    report.check("unicast to silent end hosts is not flooded", arrived and not flooded, (arrived, flooded, _known(pair)))
+
+
+def run(report: Report) -> None:
+    report.title(f"A restart with {2 * _PER_SIDE} settled MACs")
+    with Pair(report) as pair, contextlib.ExitStack() as stack:
+        pair.form()
+        servers, vms, *bystanders = (stack.enter_context(contextlib.closing(Port(pair.stations, device)))
+                                     for device in ("server", COMPUTE, *GATEWAYS))
+        sides, host = [Side(servers, 1, VID), Side(vms, 2, None)], pair.gateways[COMPUTE]
+        revision = host.cluster()["revision"]
+        if not wait_until(lambda: _teach(pair, sides), _PATIENCE):
+            raise LabError(f"the hosts learn only {_known(pair)} MACs")
+        began = time.monotonic()
+        report.check("the store gets all MACs",
+                     host.wait_cluster(lambda cluster: int(cluster.get("storedMacs", 0)) >= 2 * _PER_SIDE, _PATIENCE))
+        report.say(f"that took {time.monotonic() - began:.0f} s")
+        report.check("and the site no new revision", host.cluster()["revision"] == revision)
+        if IS_THOROUGH:
+            index = host.json("cluster", "hash")["index"]
+            time.sleep(_QUIET_SECONDS)
+            report.check("a settled site writes nothing", host.json("cluster", "hash")["index"] == index)
+        _restart(report, pair, Traffic(sides, bystanders))
+        speaking, silent = (host.said("fdb", "show", "--mac", sides[1].mac(number)) for number in (0, 1))
+        report.check("`fdb show` tells a confirmed MAC from a restored one", "learned" in speaking and "restored" in silent,
+                     speaking + silent)
