@@ -2,7 +2,8 @@
 
 from operator import methodcaller
 
-from ..netns import run as execute, wait_until
+from ..netns import run as execute
+from ..netns import wait_until
 from ..parts import Part, Tier, Weight
 from ..report import Report
 from .rack import PATIENCE, sibling
