@@ -15,8 +15,8 @@ use crate::generate;
 /// The frozen list of the messages in a release 0.1.0 command, each with its field numbers.
 const V1_FIELDS: &str = include_str!("v1_fields.txt");
 
-/// Newer fields that have no effect on the state, so that an older member may drop them.
-const DROPPABLE: [&str; 1] = ["cluster.v1.Admit.supported_log_version"];
+/// Newer fields that have no effect on the hashed state, so that an older member may drop them.
+const DROPPABLE: [&str; 2] = ["cluster.v1.Admit.supported_log_version", "cluster.v1.Change.macs"];
 
 /// Every message by its name, without the leading `sluice.`.
 static MESSAGES: LazyLock<BTreeMap<String, DescriptorProto>> = LazyLock::new(|| {

@@ -17,7 +17,6 @@ _ETHERTYPE = 0x88B5
 _PATIENCE = 120.0
 # Two scans of the MAC table.
 _QUIET_SECONDS = 22
-_MEASURED_SECONDS = 5
 
 
 class Side:
@@ -37,20 +36,23 @@ class Traffic:
     """Numbered unicast between the sides, to silent end hosts. The `bystanders` get only flooded frames."""
 
     def __init__(self, sides: list[Side], bystanders: list[Port]) -> None:
-        self._sides, self._bystanders, self.count = sides, bystanders, 0
+        self._sides, self._bystanders, self._sent = sides, bystanders, 0
 
-    def send(self, seconds: float) -> None:
-        for _ in range(round(seconds * 200)):
+    def sample(self, count: int) -> tuple[int, int]:
+        """Sends so many frames each way, 200 a second, and counts them as `since` does."""
+        first = self._sent
+        for _ in range(count):
             for source, target in (self._sides, self._sides[::-1]):
-                self.count += 1
-                source.send(0, target.mac(1 + self.count * 7919 % (_PER_SIDE - 1)), self.count)
+                self._sent += 1
+                source.send(0, target.mac(1 + self._sent * 7919 % (_PER_SIDE - 1)), self._sent)
             time.sleep(0.005)
+        return self.since(first)
 
     def since(self, first: int) -> tuple[int, int]:
         """How many of the frames after `first` have arrived, and how many of those were flooded."""
         arrived, flooded = (
             {number for port in ports for frame in port.recorder.since()
-             if first < (number := int.from_bytes(frame.payload, "big")) <= self.count}
+             if first < (number := int.from_bytes(frame.payload, "big")) <= self._sent}
             for ports in ([side.port for side in self._sides], self._bystanders))
         return len(arrived), len(arrived & flooded)
 
@@ -60,10 +62,10 @@ def _known(pair: Pair) -> list[int]:
 
 
 def _teach(pair: Pair, sides: list[Side]) -> bool:
-    """Each end host sends to number 0 of its own side, so that little is flooded."""
+    """Each end host sends to number 0 of the other side, so that little is flooded."""
     for host in range(_PER_SIDE):
-        for side in sides:
-            side.send(host, side.mac(0))
+        for source, target in (sides, sides[::-1]):
+            source.send(host, target.mac(0))
         if host % _BURST == 0:
             time.sleep(0.02)
     return bool(wait_until(lambda: min(_known(pair)) >= 2 * _PER_SIDE, 3, 0.3))
@@ -75,19 +77,11 @@ def _restart(report: Report, pair: Pair, traffic: Traffic) -> None:
     for host in pair.gateways.values():
         host.restart(ready=False)
     pair.witness.start()
-
-    def passes() -> bool:
-        first = traffic.count
-        traffic.send(0.2)
-        return traffic.since(first)[0] > (traffic.count - first) * 3 / 4
-
-    report.check("after kill -9 of every host, frames pass again", wait_until(passes, _PATIENCE, 0))
-    traffic.send(_MEASURED_SECONDS)
+    report.check("after kill -9 of every host, frames pass again", wait_until(lambda: traffic.sample(40)[0] > 60, _PATIENCE, 0))
+    traffic.sample(1000)
     arrived, flooded = traffic.since(0)
     report.say(f"{flooded} of the first {arrived} frames that arrived were flooded")
-    first = traffic.count
-    traffic.send(1)
-    arrived, flooded = traffic.since(first)
+    arrived, flooded = traffic.sample(200)
     report.check("unicast to silent end hosts is not flooded", arrived and not flooded, (arrived, flooded, _known(pair)))
 
 
@@ -101,6 +95,8 @@ def run(report: Report) -> None:
         revision = host.cluster()["revision"]
         if not wait_until(lambda: _teach(pair, sides), _PATIENCE):
             raise LabError(f"the hosts learn only {_known(pair)} MACs")
+        for port in (servers, vms, *bystanders):
+            port.recorder.forget()
         began = time.monotonic()
         report.check("the store gets all MACs",
                      host.wait_cluster(lambda cluster: int(cluster.get("storedMacs", 0)) >= 2 * _PER_SIDE, _PATIENCE))
@@ -110,7 +106,11 @@ def run(report: Report) -> None:
             index = host.json("cluster", "hash")["index"]
             time.sleep(_QUIET_SECONDS)
             report.check("a settled site writes nothing", host.json("cluster", "hash")["index"] == index)
-        _restart(report, pair, Traffic(sides, bystanders))
+        traffic = Traffic(sides, bystanders)
+        _restart(report, pair, traffic)
         speaking, silent = (host.said("fdb", "show", "--mac", sides[1].mac(number)) for number in (0, 1))
         report.check("`fdb show` tells a confirmed MAC from a restored one", "learned" in speaking and "restored" in silent,
                      speaking + silent)
+        for one in pair.gateways.values():
+            one.cli("fdb", "flush", "--all")
+        report.check("after a flush, the same unicast is flooded", wait_until(lambda: traffic.sample(40)[1], _PATIENCE, 0))
