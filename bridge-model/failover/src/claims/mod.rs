@@ -81,7 +81,7 @@ pub(crate) struct Facts {
     pub(crate) leased: Option<Vids>,
     /// A majority of the arbiters acknowledges this host.
     pub(crate) has_lease: bool,
-    /// The assignment is the last one, and the static election is about to resume.
+    /// The assignment is the last one, after which the static election resumes.
     pub(crate) are_leases_ending: bool,
     pub(crate) unusable: BTreeSet<Name>,
     pub(crate) trunk_faults: Faults,

@@ -59,7 +59,7 @@ impl Gateway {
         Facts {
             leased: self.standby.has_leases().then(|| self.leased()),
             has_lease: self.has_arbiters() && self.overview.lease.is_some() && age < recent,
-            are_leases_ending: self.static_from.is_some(),
+            are_leases_ending: self.assignments.is_some() && !self.has_arbiters(),
             unusable: self.uplink.unusable.clone(),
             trunk_faults: self.trunk_faults.clone(),
             has_underlay: self.uplink.reach == Reach::Answered,

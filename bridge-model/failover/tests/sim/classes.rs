@@ -24,6 +24,7 @@ const RARE: &[(Class, u64)] = &[
     (Class::WrongDiskAndOther, 370),
     (Class::Alone, 256),
     (Class::Retired, 80),
+    (Class::Retired, 278),
     (Class::TwoDrains, 365),
     (Class::Switchover, 372),
     (Class::Retimed, 496),
