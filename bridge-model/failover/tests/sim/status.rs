@@ -6,7 +6,7 @@ use std::time::Duration;
 use bridge_model::types::Name;
 use failover::claims::Cause;
 use failover::coverage::{
-    self, Coverage, Evidence, FRESH, HOLD, MemberReport, Monitor, Observer, VlanState,
+    self, Coverage, Evidence, FRESH, HOLD, LegState, MemberReport, Monitor, Observer, VlanState,
 };
 use failover::gateway::Host;
 
@@ -145,7 +145,10 @@ impl World {
         };
         let is_hidden = !gateways().any(|one| works(&one))
             && gateways().any(|one| self.forwards(one, vlan) && hides_loss(one));
-        let is_visible = is_probed && !is_hidden;
+        // Once the other ports have taken the blame, a dead one looks like one on an idle network.
+        let is_last = !gateways().any(|one| works(&one))
+            && verdict.legs.iter().all(|leg| leg.passes() || leg.state == LegState::Silent);
+        let is_visible = is_probed && !is_hidden && !is_last;
         match verdict.state {
             VlanState::Down => is_seen_working.then_some("false alarm"),
             VlanState::Duplicated => {
