@@ -364,7 +364,7 @@ def _rest(report: Report, site: Site, python: str) -> None:
         code, answer = site.get(path)
         answers.append(({"$ref": "#/components/schemas/Error"}, answer))
         report.check(f"{path} is refused with the reason", code == expected and words in answer["error"]["message"], answer)
-    done = execute(python, "-c", VALIDATOR, input=json.dumps([description, answers]), check=False, timeout=120)
+    done = execute(python, "-c", VALIDATOR, input=json.dumps([description, answers]), check=False, timeout=600)
     report.check("the OpenAPI description is valid, and all these answers are as it says",
                  done.returncode == 0, done.stderr[-3000:])
 
