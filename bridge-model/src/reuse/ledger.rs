@@ -126,6 +126,7 @@ impl Ledger {
     fn catch_up(&mut self, read: Revision, state: &Replicated) {
         let site = &state.topology;
         (self.revision, self.horizon) = (Some(state.revision), state.history.oldest());
+        self.marker.lineage.record_revision(state.revision);
         if read < self.horizon {
             self.assume_reuse(read, state);
             self.marker.lineage.record_release(self.horizon);

@@ -6,42 +6,65 @@ use std::fmt;
 use crate::replicated::ClusterId;
 use crate::types::Revision;
 
-/// Each cluster with the last revision in which a bridge released a VNI or VLAN, oldest cluster first. Its text has a
-/// line for each.
+/// The clusters, oldest first. Its text has a line for each.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Lineage(Vec<(ClusterId, Revision)>);
+pub struct Lineage(Vec<Membership>);
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Membership {
+    cluster: ClusterId,
+    /// The last revision in which a bridge released a VNI or VLAN.
+    released: Revision,
+    /// The last revision that this host has seen.
+    seen: Revision,
+}
 
 impl Lineage {
     /// Parses the `Display` form.
     pub fn parse(text: &str) -> Option<Self> {
-        let entries = text.lines().map(|line| parse_revision(&mut line.split_whitespace()));
+        let entries = text.lines().map(|line| {
+            let mut words = line.split_whitespace();
+            let (cluster, released) = parse_revision(&mut words)?;
+            Some(Membership { cluster, released, seen: Revision(words.next()?.parse().ok()?) })
+        });
         entries.collect::<Option<_>>().map(Self)
     }
 
     /// Whether the host has belonged to a cluster other than `cluster`.
     pub(super) fn has_other_than(&self, cluster: ClusterId) -> bool {
-        self.0.iter().any(|(id, _)| *id != cluster)
+        self.0.iter().any(|one| one.cluster != cluster)
     }
 
     /// Makes `cluster` the current one, with no release yet.
     pub(super) fn enter(&mut self, cluster: ClusterId) {
-        self.0.retain(|(id, _)| *id != cluster);
-        self.0.push((cluster, Revision::default()));
+        self.0.retain(|one| one.cluster != cluster);
+        self.0.push(Membership { cluster, ..Membership::default() });
     }
 
     /// Records a release in the current cluster.
     pub(super) fn record_release(&mut self, at: Revision) {
-        if let Some((_, released)) = self.0.last_mut() {
-            *released = at;
+        if let Some(current) = self.0.last_mut() {
+            current.released = at;
         }
     }
 
-    /// Whether a host that runs this revision of a former cluster has missed a release from before the current cluster.
-    /// `None` if `cluster` is not a former one.
-    pub(super) fn has_missed_release(&self, cluster: ClusterId, runs: Revision) -> Option<bool> {
+    /// Records the newest revision of the current cluster.
+    pub(super) fn record_revision(&mut self, revision: Revision) {
+        if let Some(current) = self.0.last_mut() {
+            current.seen = revision;
+        }
+    }
+
+    /// Whether any number may mean another bridge to a host that runs this revision of a former cluster: it has missed
+    /// a release from before the current cluster, or has changes that were lost. `None` if `cluster` is not a former one.
+    pub(super) fn has_diverged(&self, cluster: ClusterId, runs: Revision) -> Option<bool> {
         let (_, former) = self.0.split_last()?;
-        let mut since = former.iter().skip_while(|(id, _)| *id != cluster).map(|(_, at)| *at);
-        Some(runs < since.next()? || since.any(|at| at > Revision::default()))
+        let mut since = former.iter().skip_while(|one| one.cluster != cluster);
+        let Membership { released, seen, .. } = *since.next()?;
+        Some(
+            !(released..=seen).contains(&runs)
+                || since.any(|one| one.released > Revision::default()),
+        )
     }
 }
 
@@ -55,6 +78,8 @@ pub(super) fn parse_revision<'a>(
 
 impl fmt::Display for Lineage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|(cluster, released)| writeln!(f, "{cluster} {released}"))
+        self.0
+            .iter()
+            .try_for_each(|one| writeln!(f, "{} {} {}", one.cluster, one.released, one.seen))
     }
 }

@@ -71,8 +71,8 @@ impl Quarantine {
         hosts.extend(peers.of_other_clusters(marker.cluster).filter_map(
             |(host, (cluster, runs))| {
                 // A member that names another cluster has booted from an old disk, or this host has.
-                let is_foreign = marker.hosts.contains(host)
-                    || marker.lineage.has_missed_release(cluster, runs)?;
+                let is_foreign =
+                    marker.hosts.contains(host) || marker.lineage.has_diverged(cluster, runs)?;
                 outdated(host, if is_foreign { Origin::Foreign } else { Origin::Predecessor })
             },
         ));

@@ -175,5 +175,6 @@ fn survivor_keeps_the_hosts_of_its_lost_cluster_only_where_they_are_up_to_date()
     let old = ["red:1 blue:2", "red:2 blue:1", "red:2 blue:1 grey:3"];
     assert_eq!(excluded_after_replacement(&old, &old[2..], &["me"], 1), "red blue");
     assert_eq!(excluded_after_replacement(&old, &old[2..], &["me"], 2), "");
+    assert_eq!(excluded_after_replacement(&old, &old[2..], &["me"], 4), "red blue");
     assert_eq!(excluded_after_replacement(&old, &[old[2], "red:2 blue:3"], &["me"], 3), "blue");
 }
