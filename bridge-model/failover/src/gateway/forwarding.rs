@@ -9,6 +9,7 @@ use bridge_model::topology::{Topology, TrunkPort};
 use bridge_model::types::{Name, VlanId};
 
 use super::{Action, Gateway, Host, NEVER};
+use crate::coverage::trunk_hosts;
 use crate::{Vids, vids};
 
 /// The fail-over inputs of the next compile.
@@ -22,6 +23,9 @@ pub struct Change {
     pub verdicts: Option<Verdicts>,
     /// The hosts that were fenced since the last compile.
     pub fenced: Vec<Name>,
+    /// The hosts that may have replaced this one while its tables still forwarded. Those tables have learned the
+    /// physical network's MACs as VMs of these hosts.
+    pub successors: Vec<Name>,
     /// Whether a restart must wait for a lease instead of forwarding by the site file. Must be stored before the
     /// compile.
     pub needs_lease: bool,
@@ -30,7 +34,11 @@ pub struct Change {
 impl Change {
     /// Returns the scopes whose learned MACs must be flushed.
     pub fn flush_scopes(&self) -> Vec<Scope> {
-        self.fenced.iter().map(|host| Scope::Port(Name::of_peer(host))).collect()
+        self.fenced
+            .iter()
+            .chain(&self.successors)
+            .map(|host| Scope::Port(Name::of_peer(host)))
+            .collect()
     }
 }
 
@@ -71,6 +79,9 @@ impl Gateway {
             || !self.knows_assignments && self.restart_needs_lease;
         self.restart_needs_lease = needs_lease;
         let lost = running.zip(leases.as_ref()).filter(|(old, new)| self.was_fenced(old, new));
+        let replaced = lost.filter(|(old, new)| !vids::without(&old.open, &new.open).is_empty());
+        let gateways = replaced.into_iter().flat_map(|_| trunk_hosts(topology));
+        let successors = gateways.filter(|host| **host != self.host).cloned().collect();
         let lost = lost.map(|(_, new)| vids::of_groups(&new.assignments, |_, _| true));
         let mut lost = lost.unwrap_or_default();
         let [before, after] =
@@ -80,7 +91,7 @@ impl Gateway {
         if let Some(running) = &view.verdicts {
             vids::add(&mut lost, &self.claims.closing(running));
         }
-        let change = Change { leases, passed_over, verdicts, fenced, needs_lease };
+        let change = Change { leases, passed_over, verdicts, fenced, successors, needs_lease };
         self.actions.push(Action::Compile(Box::new(change)));
         self.announce_moved(now, &Vids::new(), &lost);
     }

@@ -339,6 +339,7 @@ fn leased_vlans_stay_forwarded_after_arbiter_removal_until_static_election_resum
         passed_over,
         verdicts: None,
         fenced: Vec::new(),
+        successors: Vec::new(),
         needs_lease: false,
     };
     assert_eq!(actions, [Action::Compile(Box::new(change))]);

@@ -33,6 +33,7 @@ const RARE: &[(Class, u64)] = &[
     (Class::Span, 13),
     (Class::Span, 28),
     (Class::Span, 29),
+    (Class::Span, 245),
 ];
 
 fn check(class: Class) {
