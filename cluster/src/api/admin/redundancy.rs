@@ -7,7 +7,7 @@ use bridge_model::preflight;
 use bridge_model::replicated::{
     Action, Author, Drain, LogVersion, Member, MemberRole, NodeId, Replicated, Vlans,
 };
-use bridge_model::topology::VlanSet;
+use bridge_model::topology::{RedundancyMode, VlanSet};
 use bridge_model::types::Name;
 use failover::coverage::{Leg, LegState, VlanState, VlanVerdict};
 use failover::member::Failed;
@@ -387,11 +387,24 @@ async fn check_redundancy(
     let deadline = Instant::now() + timeout;
     loop {
         let checked = check_successors(backend, state, host, or);
-        if checked.is_ok() || Instant::now() >= deadline {
+        if checked.is_ok() && !may_be_listening(backend, state, host) || Instant::now() >= deadline
+        {
             return checked;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Whether `host` shares a spanning tree with gateways of which none is seen to pass frames. A gateway that has just
+/// started needs a moment to find that its switch ports still listen.
+fn may_be_listening(backend: &dyn Backend, state: &Replicated, host: &Member) -> bool {
+    let coverage = verdicts::current(backend, state);
+    let gateways = state.topology.gateway_bridges.values();
+    gateways.filter(|gateway| gateway.mode == RedundancyMode::StpTransparent).any(|gateway| {
+        let legs = || coverage.of_gateway(&gateway.name).iter().flat_map(|one| &one.legs);
+        legs().any(|leg| leg.host == host.name && leg.passes())
+            && !legs().any(|leg| leg.host != host.name && leg.state == LegState::Passing)
+    })
 }
 
 /// Fails unless each VLAN that relies on `host` would pass on another gateway, which is also its assigned backup.
