@@ -24,7 +24,10 @@ def run(report: Report) -> None:
         rack.check("the other gateway forwards all VLANs", rack.forwards_all(sibling(name)))
     report.title("A pseudowire joins two switches that have lost their cable")
     with SpanRack(report, Rstp) as rack:
-        rack.form()
+        rack.form(silent=("red", "green"))
+        rack.introduce_silent_hosts()
+        rack.check("a looped frame misplaces a silent VM, which only the topology change can mend",
+                   wait_until(lambda: rack.loop_silent_vms() or rack.down(), PATIENCE, 1))
         inject(rack, DIRECT_CUT)
         rack.check("status says that both gateways are now needed",
                    wait_until(lambda: "pseudowire" in str(rack.messages(rack.HOSTS[0], "SINGLE_FAILURE")), PATIENCE, 0.3))

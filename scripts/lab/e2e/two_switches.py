@@ -16,6 +16,7 @@ from collections.abc import Callable
 from ..deaf import deafen
 from ..foreign import OpenVswitch
 from ..netns import run, set_link
+from ..numbered import introduce
 from ..report import Report
 from ..tally import Place, Way
 from .pair import GATEWAYS
@@ -164,6 +165,13 @@ class RingRack(Rack):
             self.streams.mark()
             for switch in self.switches.values():
                 switch.appctl("revalidator/purge")
+
+    def loop_silent_vms(self) -> None:
+        """The gateways get a frame of each silent VM from the west switch, as during a loop."""
+        for station, way in self._silent_hosts.items():
+            if way.vid is None:
+                for name in self.ports(WEST)[1:]:
+                    introduce(self.spaces[WEST], name, station, way.vlan)
 
     def traffic(self) -> tuple[dict[str, Way], dict[str, Place]]:
         """Unicast both ways between each two of a tenant's three end hosts, and a broadcast from each."""

@@ -91,6 +91,8 @@ pub(crate) enum Output {
     Probe(InterfaceId, Probe),
     /// Trunk probes have withdrawn the host's trunk.
     Withdrawn,
+    /// A topology change has flushed the MACs on the host's trunks, so MAC sync withdraws them.
+    Flushed,
     Vm(Frame),
     Tunnel(usize, Mark, Frame),
     Write(Write),

@@ -355,6 +355,7 @@ impl World {
             }
             Output::Probe(_, probe) => self.flood_probe(host, probe),
             Output::Withdrawn => self.withdrawals.push(host),
+            Output::Flushed => self.withdraw_looped_macs(host),
             Output::Tunnel(to, mark, frame) => self.tunnel(host, to, mark, frame),
             Output::Vm(frame) => self.ledger.arrive(host, frame),
             Output::Write(write) => self.write(host, write),

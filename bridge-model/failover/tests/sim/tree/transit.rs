@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use bridge_model::compile::Scope;
+use bridge_model::compile::{BridgePortRoute, Scope};
 use bridge_model::topology::VlanSet;
 use bridge_model::types::InterfaceId;
 use failover::gateway::{self, Host, NEVER};
@@ -14,7 +14,9 @@ use protocols::stp::snoop::Snooper;
 use super::Payload;
 use crate::data_plane::DataPlane;
 use crate::process::{Io, Output, Task};
-use crate::site::{self, TRUNKS};
+use crate::site::{self, HOSTS, TRUNKS};
+use crate::traffic;
+use crate::world::World;
 
 #[derive(Debug)]
 pub(crate) struct TransitThread {
@@ -58,6 +60,24 @@ impl TransitThread {
             _ if TRUNKS.contains(&interface) => NEVER,
             Payload::Bpdu(..) => self.gate.bpdus,
             _ => self.gate.data,
+        }
+    }
+}
+
+impl World {
+    /// Each host that `gateway` reaches forgets those of its own VMs that a loop has put behind that gateway.
+    pub(crate) fn withdraw_looped_macs(&mut self, gateway: usize) {
+        for host in (0..HOSTS).filter(|host| *host != gateway) {
+            let is_reached = self.connects(gateway, host);
+            let process = self.hosts[host].process.as_mut().filter(|_| is_reached);
+            let Some(plane) = process.and_then(|one| one.data_plane.as_mut()) else { continue };
+            let image = &plane.published;
+            plane.workers.macs.retain(|&(fid, mac), port| match image.route(fid, *port) {
+                BridgePortRoute::Tunnel { peer, .. } if traffic::location(mac) == host => {
+                    site::index_of(&image.tables.underlay.peers[peer.index()].name) != gateway
+                }
+                _ => true,
+            });
         }
     }
 }
@@ -119,7 +139,7 @@ impl DataPlane {
         let mut flushes = std::mem::take(&mut self.transit.flushes);
         flushes.extend(self.transit.snooper.due(io.own));
         if !flushes.is_empty() {
-            io.outputs.push(Output::Note("flushes".to_owned()));
+            io.outputs.extend([Output::Note("flushes".to_owned()), Output::Flushed]);
             self.compile(io, flushes);
         }
     }
