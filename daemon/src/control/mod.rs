@@ -250,6 +250,7 @@ impl Control {
                 }
             }
             Command::Flush { scope, reply } => {
+                self.shared.learning.lock().learner.end_restoring();
                 match self.flush(std::slice::from_ref(&scope), Cause::Request) {
                     Ok(()) => {
                         tracing::info!(%scope, "MAC tables flushed by request");

@@ -3,7 +3,7 @@
 //! Such an entry starts as an idle one. A frame from its MAC refreshes it like any other, which is how the learner
 //! sees the confirmation without any work in the fast path.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bridge_model::types::{BridgePortId, Fid, IndividualMac};
@@ -23,6 +23,9 @@ pub(super) struct Restored {
     entries: BTreeMap<(Fid, u64), (BridgePortId, Duration)>,
     /// The entry with which the review continues.
     next: Option<(Fid, u64)>,
+    /// The MACs that were restored on two bridge ports.
+    disputed: BTreeSet<(Fid, u64)>,
+    has_ended: bool,
 }
 
 impl Restored {
@@ -33,7 +36,21 @@ impl Restored {
 }
 
 impl Learner {
-    /// Restores a MAC that the table lacks. A MAC that is restored on two bridge ports is removed again.
+    /// Whether MACs can be restored on a bridge port now.
+    pub fn can_restore(&self, fid: Fid, bridge_port: BridgePortId) -> bool {
+        self.image.as_deref().filter(|_| !self.restored.has_ended).is_some_and(|image| {
+            image.port_of(fid, bridge_port).is_some()
+                && image.policy(image.fid(fid).bridge_ports, bridge_port).learns()
+        })
+    }
+
+    /// Ignores every later [`restore`](Self::restore).
+    pub fn end_restoring(&mut self) {
+        self.restored.has_ended = true;
+        self.restored.disputed.clear();
+    }
+
+    /// Restores a MAC that the table lacks. A MAC that is restored on two bridge ports is removed, and stays out.
     pub fn restore(
         &mut self,
         fid: Fid,
@@ -43,6 +60,9 @@ impl Learner {
     ) {
         let (mac, Some(image)) = (mac.get().to_u64(), self.image.as_deref()) else { return };
         let Some(slot) = image.port_of(fid, bridge_port) else { return };
+        if !self.can_restore(fid, bridge_port) || self.restored.disputed.contains(&(fid, mac)) {
+            return;
+        }
         if let Some(entry) = self.writer.get(fid, mac) {
             if entry.bridge_port == bridge_port || !self.is_unconfirmed(&entry) {
                 return;
@@ -50,12 +70,12 @@ impl Learner {
             self.writer.remove(fid, mac);
             // An entry that a flush has left for the sweep contradicts nothing.
             if self.is_valid(&entry) {
+                self.restored.disputed.insert((fid, mac));
                 return;
             }
         }
         let event = LearnEvent { mac, fid, bridge_port, moved_from: None };
-        if image.policy(image.fid(fid).bridge_ports, bridge_port).learns()
-            && self.limits.is_half_free(&self.writer, image, fid, slot)
+        if self.limits.is_half_free(&self.writer, image, fid, slot)
             && self.writer.learn_idle(&event, IDLE_STEPS) == Learned::New
         {
             self.restored.entries.insert((fid, mac), (bridge_port, now + RESTORED_LIFETIME));
@@ -101,7 +121,7 @@ impl Learner {
 
     /// Reports some of the confirmed entries as learned, and removes some of those whose time is over.
     pub(super) fn review_restored(&mut self, now: Duration, outcome: &mut PollOutcome) {
-        let Restored { entries, next } = &mut self.restored;
+        let Restored { entries, next, .. } = &mut self.restored;
         let Some(image) = self.image.as_ref().filter(|_| !entries.is_empty()).cloned() else {
             return;
         };

@@ -316,10 +316,11 @@ fn announcement_wins_over_an_earlier_or_later_restore() {
 fn restore_skips_a_disputed_mac_and_leaves_half_of_a_limit() {
     let site = site::parse("site.yaml", &SITE.replace("eth2}", "eth2, macLimit: 4}")).unwrap();
     let mut bench = Bench::new(site, generate::view(), Isa::detect());
-    for (mac, on) in
-        [(FAR, "a2"), (FAR, "a3"), (ANN, "a2"), (ANN, "a2"), (ANN + 1, "a2"), (ANN + 2, "a2")]
-    {
-        restore(&mut bench, mac, on);
+    for on in ["a2", "a3", "a2"] {
+        restore(&mut bench, FAR, on);
+    }
+    for mac in [ANN, ANN, ANN + 1, ANN + 2] {
+        restore(&mut bench, mac, "a2");
     }
 
     assert_eq!(unconfirmed(&bench), [ANN, ANN + 1]);

@@ -15,6 +15,7 @@ _PER_SIDE = 50_000 if IS_THOROUGH else 2000
 _BURST = 100
 _ETHERTYPE = 0x88B5
 _PATIENCE = 120.0
+_LIFETIME = 30  # seconds, of a restored MAC
 # Two scans of the MAC table.
 _QUIET_SECONDS = 22
 
@@ -48,6 +49,11 @@ class Traffic:
             time.sleep(0.005)
         return self.since(first)
 
+    def is_switched(self) -> bool:
+        """Whether frames arrive both ways, and none is flooded."""
+        arrived, flooded = self.sample(40)
+        return arrived > 60 and not flooded
+
     def since(self, first: int) -> tuple[int, int]:
         """How many of the frames after `first` have arrived, and how many of those were flooded."""
         arrived, flooded = (
@@ -71,26 +77,43 @@ def _teach(pair: Pair, sides: list[Side]) -> bool:
     return bool(wait_until(lambda: min(_known(pair)) >= 2 * _PER_SIDE, 3, 0.3))
 
 
-def _restart(report: Report, pair: Pair, traffic: Traffic, silent: str) -> None:
+def _restart(pair: Pair, traffic: Traffic) -> None:
     for name in (*pair.HOSTS, WITNESS):
         pair.kill(name)
     for host in pair.gateways.values():
         host.restart(ready=False)
     pair.witness.start()
-    report.check("after kill -9 of every host, frames pass again", wait_until(lambda: traffic.sample(40)[0] > 60, _PATIENCE, 0))
-    report.eventually("`fdb show` has restored MACs",
-                      lambda: any("restored" in host.said("fdb", "show", "--mac", silent) for host in pair.gateways.values()))
+    if not wait_until(lambda: traffic.sample(40)[0] > 60, _PATIENCE, 0):
+        raise LabError("no frames pass after the restart")
 
 
-def _floods(report: Report, pair: Pair, traffic: Traffic) -> None:
-    traffic.sample(1000)
-    arrived, flooded = traffic.since(0)
-    report.say(f"{flooded} of the first {arrived} frames that arrived were flooded")
-    arrived, flooded = traffic.sample(200)
-    report.check("unicast to silent end hosts is not flooded", arrived and not flooded, (arrived, flooded, _known(pair)))
+def _outlives_a_flap(pair: Pair, mac: str) -> bool:
+    """Whether a restored MAC of the compute host goes with its tunnel, and returns with it."""
+    def is_restored() -> bool:
+        return "restored" in pair.gateways[GATEWAYS[0]].said("fdb", "show", "--mac", mac)
+    reconnect = pair.blackhole(COMPUTE)
+    is_gone = wait_until(lambda: not is_restored(), _LIFETIME, 0.5)
+    reconnect()
+    return bool(is_gone and wait_until(is_restored, _LIFETIME / 2, 0.5))
+
+
+def _floods(report: Report, pair: Pair, traffic: Traffic, silent: str) -> None:
+    for _ in range(3):
+        began = time.monotonic()
+        _restart(pair, traffic)
+        is_switched, known = any(traffic.is_switched() for _ in range(5)), _known(pair)
+        # A restart that is so slow that the MACs expire shows nothing.
+        if time.monotonic() < began + _LIFETIME:
+            break
+    report.check("after kill -9 of every host, no unicast is flooded", is_switched, known)
+    if IS_THOROUGH:
+        traffic.sample(500)
+        arrived, flooded = traffic.since(0)
+        report.say(f"{flooded} of the first {arrived} frames that arrived were flooded")
+    report.check("a tunnel that goes down during the start gets its MACs again", _outlives_a_flap(pair, silent))
     for host in pair.gateways.values():
         host.cli("fdb", "flush", "--all")
-    report.check("after a flush, the same unicast is flooded", wait_until(lambda: traffic.sample(40)[1], _PATIENCE, 0))
+    report.check("after a flush, the same unicast is flooded", wait_until(lambda: traffic.sample(40)[1] > 60, _PATIENCE, 0))
 
 
 def run(report: Report) -> None:
@@ -114,10 +137,4 @@ def run(report: Report) -> None:
             index = host.json("cluster", "hash")["index"]
             time.sleep(_QUIET_SECONDS)
             report.check("a settled site writes nothing", host.json("cluster", "hash")["index"] == index)
-        traffic = Traffic(sides, bystanders)
-        _restart(report, pair, traffic, sides[1].mac(1))
-        if IS_THOROUGH:
-            _floods(report, pair, traffic)
-        else:
-            report.skip("unicast to silent end hosts is not flooded",
-                        "a known fault: a gateway sometimes lacks the restored MACs of one port; `soak restart` checks it")
+        _floods(report, pair, Traffic(sides, bystanders), sides[1].mac(1))

@@ -33,23 +33,31 @@ pub(super) async fn run(shared: &Shared, cluster: &Cluster) {
         }
     };
     _ = timeout(WINDOW, async { tokio::join!(restore_all(shared, &own), newest) }).await;
+    shared.learning.lock().learner.end_restoring();
     while shared.learning.lock().learner.unconfirmed_entries().next().is_some() {
         sleep(RETRY).await;
     }
 }
 
-/// Restores each place once, as soon as the tables have a bridge port for it.
+/// Restores each place whenever it gets a new bridge port ID. Hosts start at different times, so tunnels go down and
+/// leases move, which flushes what was restored before.
 async fn restore_all(shared: &Shared, state: &Replicated) {
-    let (mut pending, mut tried) = (state.stored_macs.iter().collect::<Vec<_>>(), None);
-    while !pending.is_empty() {
+    let mut places: Vec<_> = state.stored_macs.iter().map(|stored| (stored, None)).collect();
+    let mut tried = None;
+    while !places.is_empty() {
         let site = shared.site();
         if tried.replace(site.epoch) != Some(site.epoch) {
-            pending.retain(|(member, place, macs)| {
+            for ((member, place, macs), restored_at) in &mut places {
                 let owner = state.members.get(*member);
                 let at = owner
-                    .and_then(|owner| places::bridge_port(&site.numbering, &owner.name, place));
-                at.inspect(|at| restore(shared, *at, macs)).is_none()
-            });
+                    .and_then(|owner| places::bridge_port(&site.numbering, &owner.name, place))
+                    .filter(|(fid, id)| shared.learning.lock().learner.can_restore(*fid, *id));
+                if std::mem::replace(restored_at, at) != at
+                    && let Some(at) = at
+                {
+                    restore(shared, at, macs);
+                }
+            }
         }
         drop(site);
         sleep(POLL).await;
