@@ -5,7 +5,7 @@ use hdrhistogram::{CreationError, Histogram};
 
 const INTERVALS_PER_SECOND: u64 = 10;
 /// Upper bound of the histogram: more frames per second than any core handles.
-const RATE_MAX: u64 = 1 << 30;
+pub const RATE_MAX: u64 = 1 << 30;
 /// Number of time slices per second in which the backlog is measured. A slice is longer than a device takes for a
 /// burst, and shorter than the time between interrupts.
 const SLICES_PER_SECOND: u64 = 10_000;

@@ -45,8 +45,7 @@ impl Curve {
     /// Builds the curve of all `latencies` combined; `None` if nothing arrived.
     pub fn of<'l>(latencies: impl Iterator<Item = &'l Latency>) -> Option<Self> {
         let all = latencies.cloned().reduce(|mut sum, other| {
-            // Adding cannot fail, because all histograms have the same bounds.
-            let _ = sum.histogram.add(&other.histogram);
+            sum.merge(&other);
             sum
         })?;
         if all.histogram.is_empty() {
@@ -84,6 +83,11 @@ impl Latency {
     #[inline]
     pub fn record(&mut self, due: u64, now: u64) {
         self.histogram.saturating_record(now.saturating_sub(due).max(1));
+    }
+
+    pub fn merge(&mut self, other: &Self) {
+        // Adding cannot fail, because all histograms have the same bounds.
+        let _ = self.histogram.add(&other.histogram);
     }
 
     /// The quantiles; `None` if nothing arrived.

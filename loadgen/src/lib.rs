@@ -2,7 +2,7 @@
 //! interfaces.
 //!
 //! ```text
-//!   profile, flags --> Profile --> Session (links) ----> Engine, one core:
+//!   profile, flags --> Profile --> Session (links) ----> an Engine on each core:
 //!                                    per stream: pace -> template -> patch -> transmit
 //!                                    per port:   receive -> verify -> tally, latency
 //!   control thread: one line a second, result.json  <---- snapshots ----'
@@ -19,6 +19,7 @@
 
 pub mod checksum;
 pub mod clock;
+pub mod cores;
 pub mod engine;
 pub mod flow;
 pub mod inner;
@@ -27,6 +28,7 @@ pub mod lacp;
 pub mod latency;
 pub mod link;
 pub mod neighbor;
+pub mod outcome;
 pub mod pace;
 pub mod prepared;
 pub mod probe;

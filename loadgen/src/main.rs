@@ -10,12 +10,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use clap::Parser;
-use loadgen::engine::Progress;
+use loadgen::engine::Length;
+use loadgen::outcome::Progress;
 use loadgen::profile::{Profile, ProfileError, section};
 use loadgen::result::{Ending, Figures, Report, WriteError};
 use loadgen::search::Sweep;
 use loadgen::session::{Session, SessionError, Times};
-use signal_hook::consts::{SIGINT, SIGTERM};
+use signal_hook::consts::{SIGINT, SIGSTOP, SIGTERM};
 
 const INTERFACE: &str = "trunk:kind=memif,socket=/run/trunk.sock";
 const TUNNEL: &str = "up:kind=vxlan,local=192.0.2.2,remote=192.0.2.1";
@@ -50,6 +51,13 @@ struct Cli {
     /// With `--search`: split each latency measurement into this many runs, and report the median of each percentile.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
     windows: u32,
+    /// Time how fast the device empties rings that were filled beforehand, so that the generator cannot be the
+    /// limit. Each fill makes the device send up to this many frames of each stream.
+    #[arg(long, value_name = "FRAMES", conflicts_with_all = ["search", "ndjson", "cores"], value_parser = clap::value_parser!(u16).range(1..))]
+    prefill: Option<u16>,
+    /// Stop with SIGSTOP after the warm-up, and measure after SIGCONT.
+    #[arg(long)]
+    pause: bool,
     /// How long to send before measuring, once every MAC has been seen.
     #[arg(long, value_name = "SECONDS", default_value = "1", value_parser = seconds)]
     warm_up: Duration,
@@ -65,6 +73,9 @@ struct Cli {
     /// The CPU to poll on; `auto` picks one without knowing which CPU the device under test uses.
     #[arg(long, default_value = "auto")]
     cpu: String,
+    /// Poll on this many of the CPUs that `--cpu` lists, each with its own queue of every interface.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=64))]
+    cores: u8,
     /// Has no effect: a memif server takes as many queues as its client brings.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=16))]
     queues: u16,
@@ -135,11 +146,14 @@ fn run(cli: &Cli, report: &mut Report) -> Result<(), Failure> {
     let profile = Profile::parse(&text(cli)?, folder.path(), &cli.cpu)
         .map_err(|error| with_file(cli, error))?;
     let streams = profile.streams.clone();
-    let mut session = Session::open(profile)?;
+    let mut session = Session::open(profile, cli.cores)?;
+    if cli.prefill.is_some() {
+        session.check_prefill()?;
+    }
     if cli.lacp {
         session.answer_lacp();
     }
-    report.cpu = Some(session.cpu());
+    report.cpu = session.cpus().first().copied();
     report.ceiling = session.ceiling(&stop)?;
     let times = Times {
         wait: cli.wait,
@@ -147,6 +161,10 @@ fn run(cli: &Cli, report: &mut Report) -> Result<(), Failure> {
         warm_up: cli.warm_up,
         measure: cli.seconds,
     };
+    session.prepare(times, &stop)?;
+    if cli.pause && !stop.load(Ordering::Relaxed) {
+        signal_hook::low_level::raise(SIGSTOP)?;
+    }
     if cli.search {
         let loads = cli.loads.iter().map(|percent| f64::from(*percent) / 100.0).collect();
         let sweep = Sweep { loads, windows: cli.windows };
@@ -154,7 +172,10 @@ fn run(cli: &Cli, report: &mut Report) -> Result<(), Failure> {
         print(&found);
         report.search = Some(found);
     } else {
-        let outcome = session.measure(times, &stop, |progress| {
+        let length = cli
+            .prefill
+            .map_or(Length::For(cli.seconds), |depth| Length::Prefilled(cli.seconds, depth));
+        let outcome = session.measure(length, &stop, |progress| {
             if cli.ndjson {
                 print_line(progress);
             }

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
-use crate::engine::Outcome;
 use crate::latency::Quantiles;
+use crate::outcome::Outcome;
 use crate::profile::Stream;
 use crate::search::SearchResult;
 use crate::tally::Tally;
@@ -40,7 +40,7 @@ pub struct Report {
     pub error: Option<String>,
     /// The generator's version.
     pub version: &'static str,
-    /// The CPU that the generator polled on.
+    /// The first CPU that the generator polled on.
     pub cpu: Option<u16>,
     /// The generator's own maximum rate in frames per second, measured on a loopback.
     pub ceiling: f64,
@@ -64,6 +64,9 @@ pub struct Figures {
     /// The receive rate while neither the generator nor the device was preempted: the device's rate on a dedicated
     /// machine.
     pub steady_rate: f64,
+    /// The rate at which the device emptied prefilled rings.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub prefilled_rate: Option<f64>,
     /// Whether the device may be faster than measured: the steady rate is within 10 % of the ceiling, or the device
     /// kept up with everything that the generator sent.
     pub generator_limited: bool,
@@ -102,9 +105,14 @@ impl Figures {
     pub fn new(streams: &[Stream], outcome: &Outcome, ceiling: f64) -> Self {
         let total = outcome.total();
         let rate = outcome.received_per_second();
-        let each = streams.iter().zip(&outcome.streams).map(|(stream, (tally, latency_us))| {
+        let each = streams.iter().zip(&outcome.streams).map(|(stream, (tally, latency))| {
             let name = stream.name.clone();
-            StreamFigures { name, lost: tally.lost(), tally: *tally, latency_us: *latency_us }
+            StreamFigures {
+                name,
+                lost: tally.lost(),
+                tally: *tally,
+                latency_us: latency.quantiles(),
+            }
         });
         // Also count the run as generator-limited if the device kept up with an unpaced stream. Comparing with
         // `ceiling` is not enough: it is measured within one core's caches, and frames from another core cost the
@@ -118,7 +126,9 @@ impl Figures {
             median_rate: outcome.median_rate.unwrap_or(rate),
             backlog: outcome.backlog,
             steady_rate: outcome.steady_rate,
-            generator_limited: has_kept_up || outcome.steady_rate >= NEAR * ceiling,
+            prefilled_rate: outcome.prefilled_rate,
+            generator_limited: outcome.prefilled_rate.is_none()
+                && (has_kept_up || outcome.steady_rate >= NEAR * ceiling),
             device_full: outcome.device_full,
             lost: total.lost(),
             corrupt: outcome.corrupt,
@@ -134,14 +144,14 @@ impl fmt::Display for Figures {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Tally { sent, received, duplicates, reordered, wrong_vlan, wrong_port, .. } =
             self.total;
-        let steady = if self.steady_rate == 0.0 && received > 0 {
-            "never".to_owned()
-        } else {
-            format!("{:.3}", self.steady_rate / 1e6)
+        let best = match self.prefilled_rate {
+            Some(rate) => format!("{:.3} from full rings", rate / 1e6),
+            None if self.steady_rate == 0.0 && received > 0 => "never undisturbed".to_owned(),
+            None => format!("{:.3} undisturbed", self.steady_rate / 1e6),
         };
         write!(
             f,
-            "{:.3} million frames/s ({steady} undisturbed) for {:.1} s: {sent} sent, {received} received, {} lost, \
+            "{:.3} million frames/s ({best}) for {:.1} s: {sent} sent, {received} received, {} lost, \
              {duplicates} duplicates, {reordered} reordered, {wrong_vlan} in a wrong VLAN, \
              {wrong_port} at a wrong interface, {} corrupt",
             self.rate / 1e6,

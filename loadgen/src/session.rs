@@ -3,26 +3,24 @@
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread;
 use std::time::Duration;
-use std::{mem, thread};
 
 use pmd_config::check::{NotReady, check};
 use pmd_config::instance::{InstanceError, InstanceLock};
 use pmd_config::probe::{Environment, Host, Root};
-use rte_rs::{Eal, LcoreError, LcoreThread, pin_to_cpu, ticks};
+use rte_rs::ticks;
 
 use crate::clock::ticks_per_second;
-use crate::engine::{Engine, Length, Outcome, Progress, Watch};
+use crate::cores::{CoreError, Cores};
+use crate::engine::Length;
 use crate::latency::Curve;
 use crate::link::{LinkError, Links, LoopBack};
+use crate::outcome::{Outcome, Progress};
 use crate::profile::{Profile, Stream};
 use crate::search::{Load, SearchResult, Sweep, Trial};
 use crate::tally::Tally;
 
-/// Interval at which the control thread passes on progress updates. It is long, because that thread may share a core
-/// with the device under test.
-const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval for polling a link's state.
 const LINK_POLL: Duration = Duration::from_millis(10);
 /// New MACs per second in the learning phase. Each may take a slow path in the device under test.
@@ -40,6 +38,9 @@ const TRIAL_MIN: Duration = Duration::from_millis(100);
 /// Rate in frames per second, and duration, of each test of whether the device forwards yet.
 const FORWARDING_TEST: (f64, Duration) = (1000.0, Duration::from_millis(20));
 
+/// Streams times cores. A stream number has one byte, and the learning phase doubles the streams.
+const COPIES_MAX: usize = 128;
+
 /// Errors that keep the generator from running.
 #[derive(Debug, thiserror::Error)]
 pub enum SessionError {
@@ -52,12 +53,23 @@ pub enum SessionError {
     /// The devices cannot be opened.
     #[error(transparent)]
     Open(#[from] LinkError),
-    /// The polling thread cannot be pinned or registered.
+    /// A polling thread failed.
     #[error(transparent)]
-    Core(#[from] LcoreError),
-    /// There is no CPU to poll on.
-    #[error("no CPU is left to poll on: name one with --cpu")]
-    NoCpu,
+    Core(#[from] CoreError),
+    /// There are fewer CPUs to poll on than cores were asked for.
+    #[error("too few CPUs are left to poll on: name {0} with --cpu")]
+    NoCpu(u8),
+    /// A frame has too few bits to name each core's copy of each stream.
+    #[error(
+        "{0} streams on {1} cores are more than {COPIES_MAX} in all: merge streams, or lower --cores"
+    )]
+    Copies(usize, u8),
+    /// The frames that a stream yields cannot be counted without reading them.
+    #[error(
+        "stream {0} cannot be measured with --prefill: use memif servers, and remove `rate`, \
+         `malformed` and any `broadcast` other than 1"
+    )]
+    Prefill(String),
     /// A link did not come up in time.
     #[error(
         "interface {interface} has no link after {} s: start the device under test, or allow more \
@@ -91,12 +103,6 @@ pub enum SessionError {
         /// The remote end's address.
         address: IpAddr,
     },
-    /// The latency histogram cannot be created.
-    #[error("the processor's clock cannot be used for latencies: {0}")]
-    Clock(#[from] hdrhistogram::CreationError),
-    /// The polling thread ended early.
-    #[error("the polling thread ended early: this is a bug in the generator, please report it")]
-    Ended,
 }
 
 /// The durations of the phases of a measurement.
@@ -117,38 +123,57 @@ pub struct Times {
 pub struct Session {
     links: Links,
     _lock: InstanceLock,
-    engine: Engine,
-    cpu: u16,
+    cores: Cores,
+    cpus: Vec<u16>,
     streams: Vec<Stream>,
     ticks_per_second: u64,
 }
 
 impl Session {
     /// Opens the interfaces of a profile. Works only once per process, because DPDK starts only once.
-    pub fn open(profile: Profile) -> Result<Self, SessionError> {
-        let lock = InstanceLock::take(&profile.node)?;
+    pub fn open(profile: Profile, cores: u8) -> Result<Self, SessionError> {
+        let Profile { node, streams } = profile;
+        if streams.len() * usize::from(cores) > COPIES_MAX {
+            return Err(SessionError::Copies(streams.len(), cores));
+        }
+        let lock = InstanceLock::take(&node)?;
         let host = Host::probe(&Root::default(), &Environment::default());
-        let plan = check(&profile.node, &host).into_plan()?;
-        let cpu = plan.workers.first().and_then(|worker| u16::try_from(worker.cpu).ok());
-        let cpu = cpu.ok_or(SessionError::NoCpu)?;
+        let mut plan = check(&node, &host).into_plan()?;
+        plan.workers.truncate(cores.into());
+        let cpus: Vec<u16> =
+            plan.workers.iter().filter_map(|one| one.cpu.try_into().ok()).collect();
+        if cpus.len() < cores.into() {
+            return Err(SessionError::NoCpu(cores));
+        }
         let (links, ports) = Links::open(plan, &lock)?;
         let ticks_per_second = ticks_per_second();
-        let engine = Engine::new(ports, ticks_per_second);
-        Ok(Self { links, _lock: lock, engine, cpu, streams: profile.streams, ticks_per_second })
+        let cores = Cores::new(&cpus, ports, ticks_per_second);
+        Ok(Self { links, _lock: lock, cores, cpus, streams, ticks_per_second })
     }
 
     /// Makes every interface an LACP partner.
-    pub const fn answer_lacp(&mut self) {
-        self.engine.answer_lacp();
+    pub fn answer_lacp(&mut self) {
+        self.cores.answer_lacp();
     }
 
-    /// The CPU that the generator polls on.
-    pub const fn cpu(&self) -> u16 {
-        self.cpu
+    /// The CPUs that the generator polls on.
+    pub fn cpus(&self) -> &[u16] {
+        &self.cpus
+    }
+
+    /// Checks that [`Length::Prefilled`] can measure every stream.
+    pub fn check_prefill(&self) -> Result<(), SessionError> {
+        let is_unfit = |stream: &&Stream| {
+            stream.rate.is_some()
+                || stream.copies().is_none()
+                || !ends(stream).all(|end| self.links.is_memif_server(end))
+        };
+        let unfit = self.streams.iter().find(is_unfit);
+        unfit.map_or(Ok(()), |stream| Err(SessionError::Prefill(stream.name.clone())))
     }
 
     /// Measures the generator's own maximum rate in frames per second, on a loopback.
-    pub fn ceiling(&mut self, stop: &AtomicBool) -> Result<f64, SessionError> {
+    pub fn ceiling(&self, stop: &AtomicBool) -> Result<f64, SessionError> {
         let back = |(port, stream): (usize, &Stream)| Stream {
             from: port,
             to: port,
@@ -158,40 +183,31 @@ impl Session {
             ..stream.clone()
         };
         let streams: Vec<Stream> = self.streams.iter().enumerate().map(back).collect();
-        let ports = streams.iter().map(|_| Box::new(LoopBack::default()) as _).collect();
-        let real = mem::replace(&mut self.engine, Engine::new(ports, self.ticks_per_second));
-        let outcome = self.run(&streams, Length::Roughly(CALIBRATION), stop, |_| ());
-        self.engine = real;
-        outcome.map(|outcome| outcome.steady_rate.max(outcome.received_per_second()))
+        let ports = |_| streams.iter().map(|_| Box::new(LoopBack::default()) as _).collect();
+        let ports = self.cpus.iter().map(ports).collect();
+        let mut alone = Cores::new(&self.cpus, ports, self.ticks_per_second);
+        let outcome = alone.run(None, &streams, Length::Roughly(CALIBRATION), stop, |_| ())?;
+        Ok(outcome.steady_rate.max(outcome.received_per_second()))
     }
 
-    /// Waits for the links, lets the device learn all MACs, warms up and measures. Calls `watch` with the progress once
-    /// a second.
+    /// Measures a [prepared](Self::prepare) device. Calls `watch` with the progress once a second.
     pub fn measure(
         &mut self,
-        times: Times,
+        length: Length,
         stop: &AtomicBool,
         watch: impl FnMut(&Progress),
     ) -> Result<Outcome, SessionError> {
-        self.prepare(times, stop)?;
-        let streams = self.streams.clone();
-        self.run(&streams, Length::For(times.measure), stop, watch)
+        Ok(self.cores.run(self.links.eal(), &self.streams, length, stop, watch)?)
     }
 
     /// Checks that the links of all streams are still up.
     pub fn check_links(&self) -> Result<(), SessionError> {
-        let down = self.ends().find(|end| !self.links.is_up(*end));
+        let down = self.streams.iter().flat_map(ends).find(|end| !self.links.is_up(*end));
         down.map_or(Ok(()), |end| Err(SessionError::LinkLost(self.links.name(end))))
     }
 
-    fn ends(&self) -> impl Iterator<Item = usize> {
-        self.streams.iter().flat_map(|stream| {
-            [stream.from, stream.to].into_iter().chain(stream.also_to.map(|(port, _)| port))
-        })
-    }
-
     /// Waits for the links, lets the device learn all MACs, and warms up.
-    fn prepare(&mut self, times: Times, stop: &AtomicBool) -> Result<(), SessionError> {
+    pub fn prepare(&mut self, times: Times, stop: &AtomicBool) -> Result<(), SessionError> {
         self.wait_for_links(times.wait, stop)?;
         self.resolve(times.wait)?;
         // Send in both directions, or the destination MACs would stay unknown to the device.
@@ -206,14 +222,14 @@ impl Session {
         let has_peers =
             |stream: &Stream| stream.sends.tunnel().is_some_and(|by| by.our_vteps.count > 1);
         for _ in 0..if learning.iter().any(has_peers) { LEARNING_PASSES_MAX } else { 1 } {
-            let total = self.run(&learning, Length::Once(LEARNING_MAX), stop, |_| ())?.total();
+            let total = self.run(&learning, Length::Once(LEARNING_MAX), stop)?.total();
             if total.wrong_peer + total.lost() == 0 {
                 break;
             }
         }
         let streams = self.streams.clone();
         if !times.warm_up.is_zero() {
-            self.run(&streams, Length::Roughly(times.warm_up), stop, |_| ())?;
+            self.run(&streams, Length::Roughly(times.warm_up), stop)?;
         }
         Ok(())
     }
@@ -229,13 +245,12 @@ impl Session {
         stop: &AtomicBool,
         mut watch: impl FnMut(&Trial),
     ) -> Result<SearchResult, SessionError> {
-        self.prepare(times, stop)?;
         // Measure the throughput under overload first. It is an upper bound for the search: close to the result, and
         // never below it.
         let streams: Vec<Stream> =
             self.streams.iter().map(|stream| Stream { rate: None, ..stream.clone() }).collect();
         let length = (times.measure / 10).max(TRIAL_MIN);
-        let flood = self.run(&streams, Length::For(length), stop, |_| ())?;
+        let flood = self.run(&streams, Length::For(length), stop)?;
         let carried = flood.steady_rate.max(flood.received_per_second());
         let most = (carried * 1.1).clamp(1.0, ceiling.max(1.0));
         let mut found = SearchResult::search(most, |rate| {
@@ -251,7 +266,7 @@ impl Session {
                 trial.sent += window.sent;
                 trial.lost += window.lost;
                 trial.unsent += window.unsent;
-                curves.extend(outcome.latency);
+                curves.extend(outcome.latency());
             }
             found.loads.push(Load { of_zero_loss, trial, latency_us: Curve::median(&curves) });
         }
@@ -271,7 +286,7 @@ impl Session {
             ..stream.clone()
         };
         let streams: Vec<Stream> = self.streams.iter().map(paced).collect();
-        let outcome = self.run(&streams, Length::For(length), stop, |_| ())?;
+        let outcome = self.run(&streams, Length::For(length), stop)?;
         let total = outcome.total();
         let Tally { sent, unsent, .. } = total;
         Ok((Trial { rate, sent, lost: total.lost(), unsent }, outcome))
@@ -288,15 +303,8 @@ impl Session {
         if tunnels.is_empty() {
             return Ok(());
         }
-        let (eal, cpu, engine) = (self.links.eal(), self.cpu, &mut self.engine);
-        let macs = thread::scope(|scope| {
-            let ask = scope.spawn(|| -> Result<_, SessionError> {
-                let _lcore = on_core(eal, cpu)?;
-                Ok(engine.resolve(&tunnels, within))
-            });
-            ask.join().unwrap_or(Err(SessionError::Ended))
-        });
-        for ((port, tunnel), peer) in tunnels.iter().zip(macs?) {
+        let macs = self.cores.resolve(self.links.eal(), &tunnels, within)?;
+        for ((port, tunnel), peer) in tunnels.iter().zip(macs) {
             let peer = peer.ok_or_else(|| SessionError::Neighbor {
                 interface: self.links.name(*port),
                 address: tunnel.theirs,
@@ -311,7 +319,7 @@ impl Session {
 
     fn wait_for_links(&self, wait: Duration, stop: &AtomicBool) -> Result<(), SessionError> {
         let mut polls = wait.as_millis() / LINK_POLL.as_millis();
-        for end in self.ends() {
+        for end in self.streams.iter().flat_map(ends) {
             while !self.links.is_up(end) && !stop.load(Ordering::Relaxed) {
                 polls = polls.checked_sub(1).ok_or_else(|| SessionError::Link {
                     interface: self.links.name(end),
@@ -319,6 +327,7 @@ impl Session {
                 })?;
                 thread::sleep(LINK_POLL);
             }
+            self.links.check_client(end, self.cpus.len())?;
         }
         Ok(())
     }
@@ -334,7 +343,7 @@ impl Session {
         let tests: Vec<Stream> = streams.iter().map(|stream| stream.for_learning(rate)).collect();
         let begin = ticks();
         while !stop.load(Ordering::Relaxed) {
-            let outcome = self.run(&tests, Length::Roughly(length), stop, |_| ())?;
+            let outcome = self.run(&tests, Length::Roughly(length), stop)?;
             let mut all = tests.iter().zip(outcome.streams);
             let Some((silent, _)) = all.find(|(_, (tally, _))| tally.received == 0) else { break };
             if Duration::from_millis((ticks() - begin) / (self.ticks_per_second / 1000)) >= wait {
@@ -344,37 +353,17 @@ impl Session {
         Ok(())
     }
 
-    /// Executes one run on the generator's core, while this thread forwards its progress.
     fn run(
         &mut self,
         streams: &[Stream],
         length: Length,
         stop: &AtomicBool,
-        mut watch: impl FnMut(&Progress),
     ) -> Result<Outcome, SessionError> {
-        let (eal, cpu, engine) = (self.links.eal(), self.cpu, &mut self.engine);
-        let (progress, mut seen) = rtrb::RingBuffer::new(4);
-        let (running, ended) = mpsc::channel::<()>();
-        thread::scope(|scope| {
-            let poll = scope.spawn(move || -> Result<Outcome, SessionError> {
-                let _until_the_end = (running, on_core(eal, cpu)?);
-                Ok(engine.run(streams, length, Watch { stop, progress })?)
-            });
-            let mut is_running = true;
-            while is_running {
-                is_running =
-                    ended.recv_timeout(PROGRESS_INTERVAL) == Err(RecvTimeoutError::Timeout);
-                while let Ok(progress) = seen.pop() {
-                    watch(&progress);
-                }
-            }
-            poll.join().unwrap_or(Err(SessionError::Ended))
-        })
+        Ok(self.cores.run(self.links.eal(), streams, length, stop, |_| ())?)
     }
 }
 
-/// Pins the calling thread to `cpu` and, if DPDK runs, registers it as an lcore for a mempool cache.
-fn on_core(eal: Option<&Eal>, cpu: u16) -> Result<Option<LcoreThread>, LcoreError> {
-    pin_to_cpu(cpu)?;
-    eal.map(LcoreThread::register).transpose()
+/// The interfaces that a stream uses.
+fn ends(stream: &Stream) -> impl Iterator<Item = usize> {
+    [stream.from, stream.to].into_iter().chain(stream.also_to.map(|(port, _)| port))
 }

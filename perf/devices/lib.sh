@@ -11,7 +11,8 @@
 #   keeps_tags    it neither takes tags off nor puts them on (false)
 #   link          "memif", or "veth" as in linux-bridge
 #
-# `DEVICE run` forwards until its standard input ends. It is told in the environment:
+# `DEVICE run` forwards until its standard input ends. Its process group is stopped while other devices have their turn.
+# It is told in the environment:
 #   FOLDER             has the generator's memif sockets, near.sock and far.sock, and room for files; for the
 #                      work "vhost" the device makes these two, as a vhost-user server
 #   CPU, HELPER_CPU    where its one worker polls, and where its other threads may run

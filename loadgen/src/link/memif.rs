@@ -5,7 +5,7 @@ use std::os::fd::{AsFd as _, AsRawFd as _};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use std::{fs, thread};
 
@@ -15,7 +15,7 @@ use pmd_config::instance::{SocketState, socket_state};
 use rte_rs::direct::{MemifServer, Port, Reader, Writer};
 use rte_rs::memif::{self, HandshakeError, Link};
 
-use super::is_quiet;
+use super::{Ports, is_quiet};
 
 /// Timeout for each handshake message.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -30,35 +30,34 @@ pub(super) struct ServerPort {
     next: rtrb::Consumer<MemifServer>,
 }
 
-impl ServerPort {
-    fn rings(&mut self) -> Option<&mut MemifServer> {
+impl Port for ServerPort {
+    fn memif_server(&mut self) -> Option<&mut MemifServer> {
         while let Ok(rings) = self.next.pop() {
             self.rings = Some(rings);
         }
         self.rings.as_mut()
     }
-}
 
-impl Port for ServerPort {
     fn send(&mut self, most: usize, room: u16, write: Writer<'_>) -> usize {
-        self.rings().map_or(0, |rings| rings.send(most, room, write))
+        self.memif_server().map_or(0, |rings| rings.send(most, room, write))
     }
 
     fn receive(&mut self, read: Reader<'_>) -> usize {
-        self.rings().map_or(0, |rings| rings.receive(read))
+        self.memif_server().map_or(0, |rings| rings.receive(read))
     }
 }
 
 /// The session's handle to a server's link state. Dropping it removes the socket.
 #[derive(Debug)]
 pub(super) struct Carrier {
-    is_up: Arc<AtomicBool>,
+    queues: Arc<AtomicUsize>,
     socket: PathBuf,
 }
 
 impl Carrier {
-    pub(super) fn is_up(&self) -> bool {
-        self.is_up.load(Ordering::Acquire)
+    /// The number of rings on which the client receives; 0 without a client.
+    pub(super) fn queues(&self) -> usize {
+        self.queues.load(Ordering::Acquire)
     }
 }
 
@@ -75,15 +74,20 @@ struct Server {
     client: Option<UnixStream>,
     /// A link that is negotiated but not yet confirmed.
     held: Option<Link>,
-    is_up: Arc<AtomicBool>,
-    port: rtrb::Producer<MemifServer>,
+    queues: Arc<AtomicUsize>,
+    /// The port of each core.
+    ports: Vec<rtrb::Producer<MemifServer>>,
 }
 
 impl Server {
     fn confirm(&mut self) {
         let (Some(client), Some(link)) = (&self.client, self.held.take()) else { return };
-        if self.port.push(link.into()).is_ok() && memif::confirm(client.as_fd()).is_ok() {
-            self.is_up.store(true, Ordering::Release);
+        let queues = link.transmit.len();
+        let mut parts = MemifServer::split(link, self.ports.len()).into_iter().zip(&mut self.ports);
+        if parts.all(|(rings, port)| port.push(rings).is_ok())
+            && memif::confirm(client.as_fd()).is_ok()
+        {
+            self.queues.store(queues, Ordering::Release);
         } else {
             self.client = None;
         }
@@ -98,15 +102,22 @@ pub(super) struct Listener {
 }
 
 impl Listener {
-    pub(super) fn add(&mut self, socket: &Path, id: u32) -> io::Result<(ServerPort, Carrier)> {
+    /// Adds a server, with a port for each core.
+    pub(super) fn add(
+        &mut self,
+        socket: &Path,
+        id: u32,
+        cores: usize,
+    ) -> io::Result<(Carrier, Ports)> {
         if !self.sockets.iter().any(|(path, _)| path == socket) {
             self.sockets.push((socket.to_owned(), listen(socket)?));
         }
-        let (port, next) = rtrb::RingBuffer::new(16);
-        let (socket, is_up) = (socket.to_owned(), Arc::default());
-        let carrier = Carrier { is_up: Arc::clone(&is_up), socket: socket.clone() };
-        self.servers.push(Server { socket, id, client: None, held: None, is_up, port });
-        Ok((ServerPort { rings: None, next }, carrier))
+        let (ports, next): (_, Vec<_>) = (0..cores).map(|_| rtrb::RingBuffer::new(16)).unzip();
+        let (socket, queues) = (socket.to_owned(), Arc::default());
+        let carrier = Carrier { queues: Arc::clone(&queues), socket: socket.clone() };
+        self.servers.push(Server { socket, id, client: None, held: None, queues, ports });
+        let port = |next| Box::new(ServerPort { rings: None, next }) as _;
+        Ok((carrier, next.into_iter().map(port).collect()))
     }
 
     /// Spawns the thread that serves clients until the process exits.
@@ -127,7 +138,7 @@ impl Listener {
             // Remove disconnected clients first, so that a reconnecting client finds its ID free.
             for server in &mut self.servers {
                 if server.client.take_if(|client| !is_quiet(client)).is_some() {
-                    server.is_up.store(false, Ordering::Release);
+                    server.queues.store(0, Ordering::Release);
                     server.held = None;
                 }
             }

@@ -21,6 +21,9 @@ use rte_rs::{Eal, LinkState};
 use self::device::DevicePort;
 pub use self::loop_back::LoopBack;
 
+/// The ports of one core, or those of one interface.
+pub type Ports = Vec<Box<dyn Port>>;
+
 /// Errors from opening an interface.
 #[derive(Debug, thiserror::Error)]
 pub enum LinkError {
@@ -40,6 +43,12 @@ pub enum LinkError {
         socket.display()
     )]
     Attach { interface: ObjectName, socket: PathBuf, source: io::Error },
+    /// An interface has fewer queues than the generator has cores.
+    #[error(
+        "interface {interface} has only {queues} of the {cores} queues that --cores needs: give the \
+         device under test more workers, or lower --cores"
+    )]
+    Queues { interface: ObjectName, queues: usize, cores: usize },
 }
 
 /// The source of an interface's link state.
@@ -60,51 +69,68 @@ pub struct Links {
 }
 
 impl Links {
-    /// Opens the interfaces of a plan, with a port for each.
-    pub fn open(
-        mut plan: Plan,
-        lock: &InstanceLock,
-    ) -> Result<(Self, Vec<Box<dyn Port>>), LinkError> {
+    /// Opens the interfaces of a plan, and returns the ports of each of its workers.
+    pub fn open(mut plan: Plan, lock: &InstanceLock) -> Result<(Self, Vec<Ports>), LinkError> {
+        let cores = plan.workers.len();
         // Open servers before clients, because a profile may have both ends of a link.
-        let mut opened: BTreeMap<usize, (Carrier, Box<dyn Port>)> = BTreeMap::new();
+        let mut opened: BTreeMap<usize, (Carrier, Ports)> = BTreeMap::new();
         let mut listener = memif::Listener::default();
         let (mut devices, mut guests) = (Vec::new(), Vec::new());
         let names = plan.interfaces.iter().map(|planned| planned.name.clone()).collect();
         for (index, planned) in mem::take(&mut plan.interfaces).into_iter().enumerate() {
             match planned.device {
                 PlannedDevice::Memif { role: Role::Server, socket, id, .. } => {
-                    let (port, carrier) = listener.add(&socket, id).map_err(|source| {
+                    let (carrier, ports) = listener.add(&socket, id, cores).map_err(|source| {
                         LinkError::Listen { interface: planned.name, socket, source }
                     })?;
-                    opened.insert(index, (Carrier::Memif(carrier), Box::new(port)));
+                    opened.insert(index, (Carrier::Memif(carrier), ports));
                 }
                 PlannedDevice::VirtioUser { socket } => {
+                    check_queues(&planned.name, 1, cores)?;
                     guests.push((index, planned.name, socket, planned.mtu));
                 }
                 _ => {
+                    check_queues(&planned.name, planned.queues.into(), cores)?;
+                    opened.insert(index, (Carrier::Device(devices.len()), Vec::new()));
                     devices.push(index);
-                    plan.interfaces.push(PlannedInterface { queues: 1, ..planned });
+                    let queues = u16::try_from(cores).unwrap_or(planned.queues);
+                    plan.interfaces.push(PlannedInterface { queues, ..planned });
                 }
             }
         }
         listener.start();
 
-        plan.workers.truncate(1);
         let mut dpdk = (!devices.is_empty()).then(|| bring_up(&plan, lock)).transpose()?;
-        if let Some(worker) = dpdk.as_mut().and_then(|running| running.workers.pop()) {
-            for (number, (index, queues)) in devices.into_iter().zip(worker.queues).enumerate() {
+        for worker in dpdk.iter_mut().flat_map(|running| running.workers.drain(..)) {
+            for (index, queues) in devices.iter().zip(worker.queues) {
                 let port = DevicePort::new(queues, worker.pool.clone());
-                opened.insert(index, (Carrier::Device(number), Box::new(port)));
+                opened.entry(*index).and_modify(|(_, ports)| ports.push(Box::new(port)));
             }
         }
 
         for (index, interface, socket, mtu) in guests {
             let (port, stream) = virtio::attach(&socket, mtu)
                 .map_err(|source| LinkError::Attach { interface, socket, source })?;
-            opened.insert(index, (Carrier::Virtio(stream), Box::new(port)));
+            opened.insert(index, (Carrier::Virtio(stream), vec![Box::new(port)]));
         }
-        let (carriers, ports) = opened.into_values().unzip();
-        Ok((Self { names, carriers, dpdk }, ports))
+        let (carriers, mut ports): (_, Vec<_>) =
+            opened.into_values().map(|(carrier, ports)| (carrier, ports.into_iter())).unzip();
+        let by_core = (0..cores).map(|_| ports.iter_mut().filter_map(Iterator::next).collect());
+        Ok((Self { names, carriers, dpdk }, by_core.collect()))
+    }
+
+    /// Checks that the client of a memif server, if it has one, has brought a queue for each core.
+    pub fn check_client(&self, index: usize, cores: usize) -> Result<(), LinkError> {
+        match self.names.iter().zip(&self.carriers).nth(index) {
+            Some((name, Carrier::Memif(carrier))) if carrier.queues() > 0 => {
+                check_queues(name, carrier.queues(), cores)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub fn is_memif_server(&self, index: usize) -> bool {
+        matches!(self.carriers.get(index), Some(Carrier::Memif(_)))
     }
 
     /// The EAL, if DPDK was started.
@@ -124,10 +150,17 @@ impl Links {
                 let interface = self.dpdk.as_ref().and_then(|dpdk| dpdk.interfaces.get(*index));
                 interface.is_some_and(|interface| interface.device.link() == LinkState::Up)
             }
-            Carrier::Memif(carrier) => carrier.is_up(),
+            Carrier::Memif(carrier) => carrier.queues() > 0,
             Carrier::Virtio(stream) => is_quiet(stream),
         })
     }
+}
+
+fn check_queues(interface: &ObjectName, queues: usize, cores: usize) -> Result<(), LinkError> {
+    if queues < cores {
+        return Err(LinkError::Queues { interface: interface.clone(), queues, cores });
+    }
+    Ok(())
 }
 
 /// Whether the socket has nothing to read. After the handshake, a peer sends only a disconnect.

@@ -63,6 +63,13 @@ impl Stream {
         Flows::new(self.source, self.destination, self.sends.count(), self.order)
     }
 
+    /// The number of frames that arrive for each one sent; `None` if that differs from frame to frame.
+    pub fn copies(&self) -> Option<usize> {
+        let peers = self.arrives.tunnel().map_or(1, |tunnel| tunnel.our_vteps.per_vni);
+        let copies = if self.broadcast > 0.0 { peers } else { 1 };
+        (self.malformed == 0.0 && (copies == 1 || self.broadcast >= 1.0)).then_some(copies.into())
+    }
+
     /// A stream that lets the device learn this stream's MACs: the same flows in order, with short unicast frames only.
     #[must_use]
     pub fn for_learning(&self, rate: f64) -> Self {

@@ -80,6 +80,19 @@ fn every_frame_crosses_a_memif_link_and_is_verified() {
 }
 
 #[test]
+fn two_cores_share_each_stream_and_its_rate() {
+    let folder = tempfile::tempdir().unwrap();
+    let profile = memif_link(folder.path());
+    let arguments = [&profile, "--seconds=0.5", "--warm-up=0", "--cpu=0-1", "--cores=2"];
+    succeeds(&generator(folder.path(), &arguments).output().unwrap());
+
+    let result = result(folder.path());
+    let count = |key: &str| result["streams"][1][key].as_u64().unwrap();
+    assert_eq!(count("sent") + count("unsent"), 10_000, "{result}");
+    assert_eq!((count("received"), count("duplicates")), (count("sent"), 0), "{result}");
+}
+
+#[test]
 fn tunnelled_frames_are_decapsulated_and_verified() {
     for kind in ["vxlan", "gre"] {
         let folder = tempfile::tempdir().unwrap();
@@ -218,6 +231,14 @@ fn errors_appear_on_stderr_and_in_result_file() {
     let folder = tempfile::tempdir().unwrap();
     let socket = format!("m:kind=memif,socket={}", folder.path().join("nobody.sock").display());
     let cases = [
+        (
+            ["--interface=r:kind=ring", "--prefill=8", "--stream", "s:from=r,to=r"],
+            "use memif servers",
+        ),
+        (
+            ["--interface=r:kind=ring", "--cpu=0", "--cores=2", "--stream=s:from=r,to=r"],
+            "name 2 with --cpu",
+        ),
         (["--interface", "r:kind=ring", "--stream", "s:from=r,to=x"], "no interface \"x\"; write"),
         (
             ["--interface", &socket, "--stream", "s:from=m,to=m"],

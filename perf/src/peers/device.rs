@@ -4,7 +4,7 @@
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use serde::Deserialize;
 
@@ -20,6 +20,8 @@ pub enum Role {
     Gateway,
     /// A baseline that inspects no frames, to show the cost of the drivers.
     Drivers,
+    /// An older release of Sluice.
+    Baseline,
     /// Another switch that does the same work as the gateway.
     #[default]
     Peer,
@@ -66,8 +68,7 @@ pub struct Device {
 }
 
 impl Device {
-    /// Names of the built-in device scripts, in running order. The gateway runs between its closest competitors, so
-    /// that they are measured close in time.
+    /// Names of the built-in device scripts.
     pub const SCRIPTS: [&str; 5] = ["testpmd", "sluice", "vpp", "open-vswitch", "linux-bridge"];
 
     /// Returns the built-in devices named in `only` (all if it is empty), followed by those of the programs in
@@ -103,6 +104,11 @@ impl Device {
         let reaches_peers =
             !case.is_routed() || self.routed_peers || self.keeps_tags && !case.has_two_uplinks();
         self.missing.is_none() && self.works.contains(&case.work) && fits && reaches_peers
+    }
+
+    /// Whether the device runs `case` as a member of a cluster.
+    pub(super) fn is_clustered(&self, case: Case) -> bool {
+        case.is_redundant() && matches!(self.part, Role::Gateway | Role::Baseline)
     }
 
     /// Returns the kind of link that the device uses for `work`.
@@ -141,25 +147,4 @@ impl Device {
 
 fn script(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("devices").join(name)
-}
-
-/// A running device. It exits when its stdin closes, which happens on drop or when this process dies.
-#[derive(Debug)]
-pub(super) struct Running(Child);
-
-impl Running {
-    pub(super) fn start(mut command: Command) -> io::Result<Self> {
-        command.stdin(Stdio::piped()).spawn().map(Self)
-    }
-
-    pub(super) const fn process(&mut self) -> &mut Child {
-        &mut self.0
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        // `wait` closes stdin first. The exit status is ignored, because the generator verifies the result.
-        let _ = self.0.wait();
-    }
 }

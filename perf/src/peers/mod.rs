@@ -1,11 +1,12 @@
 //! Compares the gateway with other software switches, using the same generator, frames and cores.
 //!
-//! Other tenants and clock changes alter a machine's speed within minutes. The devices therefore alternate, and each
+//! Other tenants and clock changes alter a machine's speed within seconds. The devices therefore alternate, and each
 //! ratio compares two measurements of the same round.
 
 mod case;
 mod device;
 mod profile;
+mod rig;
 #[cfg(test)]
 mod tests;
 mod trial;
@@ -16,6 +17,8 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
+use self::device::Link;
+use self::trial::GeneratorResult;
 use crate::stats::Summary;
 
 pub use self::case::{Case, Frames, Inner, Underlay, Variant, Work};
@@ -27,7 +30,8 @@ pub const METHOD: &str = "Two processes joined by two memif links, no network ca
     on the other, and the devices take turns. Unless a row names other traffic, frames of 64 octets go both ways at once, \
     between a trunk and an access port (1 VLAN) or two trunks (100 VLANs), stations in random order. The generator is the \
     memif server, so devices may use zero copy; the Linux bridge is reached by veth. Every frame that comes back is \
-    verified. A rate is the median of whole intervals of 100 ms. testpmd in io mode looks at no frame: it is what DPDK's \
+    verified. Over memif, a rate is the speed at which a device empties rings that were filled beforehand, and turns last \
+    50 ms; otherwise it is the median of whole intervals of 100 ms. testpmd in io mode looks at no frame: it is what DPDK's \
     driver costs. Ratios are between measurements of one round.";
 
 /// Errors of the peer comparison.
@@ -77,6 +81,8 @@ pub struct PeerPoint {
     pub to_drivers: Summary,
     /// The device's rate as a multiple of the best peer's in the same round.
     pub to_best_peer: Summary,
+    /// The device's rate as a multiple of an older release's in the same round.
+    pub to_baseline: Summary,
     /// Name of the best peer; several names if it differed between rounds.
     pub best_peer: Option<String>,
     /// Frames forwarded per second in each round, counting all passes.
@@ -119,35 +125,56 @@ pub fn measure(
     for (name, package) in missing.collect::<BTreeSet<_>>() {
         progress(&format!("without {name}: install {package} to have it"));
     }
-    let runs = runs.iter().copied().filter(|(device, case)| device.supports(*case));
+    let runs: Vec<_> = runs.iter().copied().filter(|(one, case)| one.supports(*case)).collect();
     let mut samples = Vec::new();
     for round in 0..rounds {
-        for (device, case) in runs.clone() {
-            progress(&format!("round {} of {rounds}: {}, {case}", round + 1, device.name));
-            let outcome = trial.run(device, case, &[]).or_else(|error| match error {
-                PeersError::Measure { .. } => {
-                    progress(&format!("trying again: {error}"));
-                    trial.run(device, case, &[])
+        for group in runs.chunk_by(|one, next| one.1 == next.1) {
+            let (case, devices) = (group[0].1, group.iter().map(|(device, _)| *device));
+            progress(&format!("round {} of {rounds}: {case}", round + 1));
+            let mut results = measure_case(trial, devices.clone(), case)?;
+            if let Some(error) = results.iter().find_map(|(_, result)| result.as_ref().err()) {
+                progress(&format!("trying again: {error}"));
+                results = measure_case(trial, devices, case)?;
+            }
+            for (device, result) in results {
+                match result {
+                    Ok(verdict) => samples.push(Sample {
+                        device,
+                        case,
+                        round,
+                        rate: verdict.prefilled_rate.unwrap_or(verdict.median_rate)
+                            * f64::from(trial.passes(device, case)),
+                        generator_limited: verdict.generator_limited,
+                        verified: verdict.total.received,
+                        wrong: verdict.wrong(),
+                    }),
+                    // On a busy machine a device may not start in time. The other rounds still count.
+                    Err(error @ PeersError::Measure { .. }) => {
+                        progress(&format!("left out: {error}"));
+                    }
+                    Err(error) => return Err(error),
                 }
-                _ => Err(error),
-            });
-            match outcome {
-                Ok(verdict) => samples.push(Sample {
-                    device,
-                    case,
-                    round,
-                    rate: verdict.median_rate * f64::from(trial.passes(device, case)),
-                    generator_limited: verdict.generator_limited,
-                    verified: verdict.total.received,
-                    wrong: verdict.wrong(),
-                }),
-                // On a busy machine a device may not start in time. After a second failure, skip this round and keep the others.
-                Err(error @ PeersError::Measure { .. }) => progress(&format!("left out: {error}")),
-                Err(error) => return Err(error),
             }
         }
     }
-    Ok(runs.map(|(device, case)| point(&samples, device, case)).collect())
+    Ok(runs.into_iter().map(|(device, case)| point(&samples, device, case)).collect())
+}
+
+type DeviceResult<'d> = (&'d Device, Result<GeneratorResult, PeersError>);
+
+/// Measures one case once. Only memif rings can be prefilled, so devices with other links run one after another.
+fn measure_case<'d>(
+    trial: &Trial,
+    devices: impl Iterator<Item = &'d Device>,
+    case: Case,
+) -> Result<Vec<DeviceResult<'d>>, PeersError> {
+    let (mut memif, others): (Vec<_>, Vec<_>) =
+        devices.partition(|device| device.link(case.work) == Link::Memif);
+    // A cluster keeps polling while later devices start.
+    memif.sort_by_key(|device| device.is_clustered(case));
+    let alternated = trial.alternate(&memif, case)?;
+    let alone = others.into_iter().map(|device| (device, trial.run(device, case, &[])));
+    Ok(memif.into_iter().zip(alternated).chain(alone).collect())
 }
 
 /// Fails if Sluice forwarded nothing or forwarded incorrectly. Failures of the other switches are not errors.
@@ -177,6 +204,7 @@ fn point(samples: &[Sample<'_>], device: &Device, case: Case) -> PeerPoint {
         case,
         to_drivers: to_best(Role::Drivers),
         to_best_peer: to_best(Role::Peer),
+        to_baseline: to_best(Role::Baseline),
         best_peer: (!peers.is_empty()).then(|| Vec::from_iter(peers).join(" or ")),
         rates: own().map(|sample| sample.rate).collect(),
         generator_limited: own().filter(|sample| sample.generator_limited).count(),

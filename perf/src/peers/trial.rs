@@ -1,20 +1,17 @@
 //! Runs one measurement of a device with the load generator, and parses the result.
 
 use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::thread;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
 use serde::Deserialize;
 
-use super::PeersError;
 use super::case::{Case, Work};
-use super::device::{Device, Link, Role, Running};
-use super::profile::{self, ENDS};
+use super::device::{Device, Link};
+use super::rig::{self, Rig};
+use super::{PeersError, profile};
+use crate::stats::as_float;
 
 /// Settings for measuring a device.
 #[derive(Clone, Debug)]
@@ -40,6 +37,7 @@ pub(super) struct GeneratorResult {
     pub(super) error: Option<String>,
     #[serde(default)]
     pub(super) median_rate: f64,
+    pub(super) prefilled_rate: Option<f64>,
     #[serde(default)]
     pub(super) generator_limited: bool,
     #[serde(default)]
@@ -92,12 +90,11 @@ impl GeneratorResult {
     }
 }
 
-/// Interval and maximum number of checks for the sockets.
-const SOCKET_POLL_INTERVAL: Duration = Duration::from_millis(10);
-const SOCKET_POLLS_MAX: u32 = 2000;
+/// The frames that each stream yields in one fill: what the smallest ring of any device holds, with zero copy and
+/// without.
+const FILL: (u16, u16) = (1024, 512);
 
-/// Interval for checking that the device still runs. It is long because each check takes CPU time from the measurement.
-const LIVENESS_INTERVAL: Duration = Duration::from_millis(50);
+const RESULT: &str = "result.json";
 
 /// Minimum and maximum warm-up time of a device, in seconds.
 const WARM_UP: (f64, f64) = (0.2, 6.0);
@@ -139,33 +136,61 @@ impl Trial {
         case: Case,
         options: &[&str],
     ) -> Result<GeneratorResult, PeersError> {
+        let mut rig = self.start(device, case, self.seconds, options)?;
+        rig.wait();
+        Self::result(rig, device, case)
+    }
+
+    /// Measures memif devices from prefilled rings. All are set up first, and then take turns in short slices.
+    pub(super) fn alternate(
+        &self,
+        devices: &[&Device],
+        case: Case,
+    ) -> Result<Vec<Result<GeneratorResult, PeersError>>, PeersError> {
+        let fill = format!("--prefill={}", if case.variant.copy { FILL.1 } else { FILL.0 });
+        // A generator's time also runs during the others' slices.
+        let seconds = self.seconds * as_float(devices.len() as u64);
+        let mut rigs = Vec::new();
+        for device in devices {
+            let mut rig = self.start(device, case, seconds, &[&fill, "--pause"])?;
+            rig.wait();
+            // A cluster would lose its leases in the time that the next device takes to start.
+            if !device.is_clustered(case) {
+                rig.pause();
+            }
+            rigs.push(rig);
+        }
+        rig::alternate(&mut rigs);
+        Ok(rigs.into_iter().zip(devices).map(|(rig, one)| Self::result(rig, one, case)).collect())
+    }
+
+    fn start(
+        &self,
+        device: &Device,
+        case: Case,
+        seconds: f64,
+        options: &[&str],
+    ) -> Result<Rig, PeersError> {
         self.check_cpus()?;
         let folder = tempfile::tempdir()?;
-        let folder = folder.path();
-        let result = folder.join("result.json");
-        let mut generator = self.generator(folder, device, case);
-        let streams = folder.join("streams.toml");
+        let streams = folder.path().join("streams.toml");
         fs::write(&streams, profile::build(device, case, self.passes(device, case)))?;
-        generator.arg(streams).args(options).arg("--result").arg(&result).stdout(Stdio::null());
-        let mut program = device.command(self, case, folder)?;
-        match device.link(case.work) {
-            Link::Memif => over_memif(generator, program, folder)?,
-            Link::Vhost => {
-                let mut running = Running::start(program)?;
-                wait_for_sockets(running.process(), folder)?;
-                generator.status()?;
-            }
-            Link::Veth => {
-                program.arg(generator.get_program()).args(generator.get_args()).status()?;
-            }
-        }
+        let mut generator = self.generator(folder.path(), device, case);
+        generator.arg(streams).args(options).arg(format!("--seconds={seconds}"));
+        generator.arg("--result").arg(folder.path().join(RESULT)).stdout(Stdio::null());
+        let program = device.command(self, case, folder.path())?;
+        Ok(Rig::start(device.link(case.work), generator, program, folder)?)
+    }
+
+    fn result(mut rig: Rig, device: &Device, case: Case) -> Result<GeneratorResult, PeersError> {
+        let folder = rig.end();
         let failed = |reason| PeersError::Measure {
             device: device.name.clone(),
             case,
             reason,
             log: log(folder),
         };
-        let text = fs::read_to_string(&result)
+        let text = fs::read_to_string(folder.join(RESULT))
             .map_err(|_| failed("the generator did not start".to_owned()))?;
         let mut verdict: GeneratorResult = serde_json::from_str(&text)?;
         if let Some(found) = &mut verdict.search {
@@ -190,7 +215,7 @@ impl Trial {
     fn generator(&self, folder: &Path, device: &Device, case: Case) -> Command {
         let mut command = Command::new(&self.generator);
         for end in profile::ends(case) {
-            let socket = socket(folder, end);
+            let socket = rig::socket(folder, end);
             let kind = match device.link(case.work) {
                 Link::Memif => format!("memif,socket={}", socket.display()),
                 Link::Vhost => format!("virtio-user,socket={}", socket.display()),
@@ -198,7 +223,7 @@ impl Trial {
             };
             command.arg(format!("--interface={end}:kind={kind},mtu={}", case.mtu()));
         }
-        let is_redundant = case.is_redundant() && device.part == Role::Gateway;
+        let is_redundant = device.is_clustered(case);
         if is_redundant {
             command.arg("--lacp");
         }
@@ -208,45 +233,11 @@ impl Trial {
         command.args([
             format!("--cpu={}", self.generator_cpu),
             format!("--warm-up={}", warm_up.min(WARM_UP.1)),
-            format!("--seconds={}", self.seconds),
             "--wait=30".to_owned(),
             "--wait-for-forwarding".to_owned(),
         ]);
         command
     }
-}
-
-fn socket(folder: &Path, end: &str) -> PathBuf {
-    folder.join(format!("{end}.sock"))
-}
-
-/// Waits until the server has created its sockets, because a client exits if it finds none. If they never appear, the
-/// client reports the error. The generator creates its sockets in the order of their names, so `near` is the last.
-fn wait_for_sockets(server: &mut Child, folder: &Path) -> io::Result<()> {
-    for _ in 0..SOCKET_POLLS_MAX {
-        if ENDS[..2].iter().all(|end| socket(folder, end).exists()) || server.try_wait()?.is_some()
-        {
-            break;
-        }
-        thread::sleep(SOCKET_POLL_INTERVAL);
-    }
-    Ok(())
-}
-
-/// Runs the generator until it finishes or the device exits.
-fn over_memif(mut generator: Command, device: Command, folder: &Path) -> io::Result<()> {
-    let mut generator = generator.spawn()?;
-    wait_for_sockets(&mut generator, folder)?;
-    let mut running = Running::start(device);
-    while generator.try_wait()?.is_none() {
-        if !running.as_mut().is_ok_and(|device| matches!(device.process().try_wait(), Ok(None))) {
-            kill(Pid::from_raw(generator.id().cast_signed()), Signal::SIGTERM)?;
-            break;
-        }
-        thread::sleep(LIVENESS_INTERVAL);
-    }
-    generator.wait()?;
-    running.map(drop)
 }
 
 /// Reads the longest poll gap from the `status.json` that the gateway left in `folder`.

@@ -125,6 +125,11 @@ fn figures(point: &PeerPoint, all: &[PeerPoint]) -> Vec<Figure> {
         });
         let ratio = figure(format!("{device} to the best peer"), Unit::Times, &point.to_best_peer);
         figures.push(Figure { peer: point.best_peer.clone(), ..ratio });
+        figures.push(figure(
+            format!("{device} to the old release"),
+            Unit::Times,
+            &point.to_baseline,
+        ));
     }
     figures.retain(|figure| !figure.summary.samples.is_empty());
     figures

@@ -247,7 +247,8 @@ const SPECS: [Spec; 20] = [
                  on an MLAG with leases; the other switches have a plain trunk. testpmd in io mode looks at no frame: it \
                  is what DPDK's driver costs. Devices use zero copy, except without hugepages and in the case with \
                  copies, which is Sluice's default. Order and length of every frame are verified, and one batch in eight \
-                 in full. A rate is the median of whole intervals of 100 ms, both directions together. \
+                 in full. A rate is the speed at which a device empties rings that were filled beforehand, both \
+                 directions together. Turns last 50 ms. \
                  Ratios are between measurements of one round.",
         run: |context| gateway::rates(context, "P15"),
     },

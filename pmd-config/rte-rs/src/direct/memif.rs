@@ -13,7 +13,7 @@ use crate::SharedMemory;
 use crate::memif::{Descriptor, Link, Ring};
 use crate::ring_index::{MemifHeader, RingIndex as _};
 
-/// A memif server that sends on the first server-to-client ring and receives on all client-to-server rings.
+/// A memif server that sends on one server-to-client ring and receives on any number of client-to-server rings.
 #[derive(Debug)]
 pub struct MemifServer {
     regions: Regions,
@@ -87,7 +87,8 @@ impl Cursor {
         }
     }
 
-    fn send(&mut self, regions: &Regions, ready: usize, room: u16, write: Writer<'_>) -> usize {
+    /// Writes frames, which the client sees only after the next [`release`](Self::release).
+    fn stage(&mut self, regions: &Regions, ready: usize, room: u16, write: Writer<'_>) -> usize {
         self.prefetch_slots(ready, prefetch_to_write);
         let mut batch = Batch::EMPTY;
         let buffers = batch.gather(ready, |index| {
@@ -102,7 +103,7 @@ impl Cursor {
         for (index, frame) in buffers.iter().enumerate() {
             self.fill(index, frame.len(), 0);
         }
-        self.release(buffers.len());
+        self.tail = self.position(buffers.len());
         buffers.len()
     }
 
@@ -182,15 +183,49 @@ impl Cursor {
     }
 }
 
-impl From<Link> for MemifServer {
-    fn from(link: Link) -> Self {
+impl MemifServer {
+    /// Deals a link's rings out to `parts` servers. Those that get no ring to send on send nothing.
+    pub fn split(link: Link, parts: usize) -> Vec<Self> {
         let cursor = |ring| Cursor { ring, head: 0, tail: 0 };
-        Self {
-            regions: Regions(link.regions),
-            receive: link.receive.into_iter().map(cursor).collect(),
-            transmit: link.transmit.into_iter().next().map(cursor),
+        let mut transmit = link.transmit.into_iter().map(cursor);
+        let server = |_| Self {
+            regions: Regions(link.regions.clone()),
+            receive: Vec::new(),
+            transmit: transmit.next(),
             scratch: vec![0; u16::MAX.into()].into(),
+        };
+        let mut servers: Vec<Self> = (0..parts).map(server).collect();
+        for (part, ring) in (0..parts).cycle().zip(link.receive) {
+            servers[part].receive.push(cursor(ring));
         }
+        servers
+    }
+
+    /// Like [`Port::send`], but the client sees the frames only after [`publish`](Self::publish). Each frame must fit
+    /// into one buffer.
+    pub fn stage(&mut self, most: usize, room: u16, write: Writer<'_>) -> usize {
+        self.transmit.as_mut().map_or(0, |cursor| {
+            let ready = cursor.ready(most);
+            cursor.stage(&self.regions, ready, room, write)
+        })
+    }
+
+    /// Hands the staged frames to the client.
+    pub fn publish(&mut self) {
+        if let Some(cursor) = &mut self.transmit {
+            cursor.release(0);
+            cursor.ring.notify();
+        }
+    }
+
+    /// The number of buffers that the client has sent and that are not received yet. Touches none of them.
+    pub fn waiting(&mut self) -> usize {
+        self.receive.iter_mut().map(|cursor| cursor.ready(usize::MAX)).sum()
+    }
+
+    /// The number of buffers that can wait in the smallest receive ring.
+    pub fn receive_slots(&self) -> usize {
+        self.receive.iter().map(|cursor| cursor.ring.slots()).min().unwrap_or(0).into()
     }
 }
 
@@ -201,12 +236,12 @@ impl Port for MemifServer {
         if ready == 0 {
             return 0;
         }
-        let mut count = cursor.send(&self.regions, ready, room, write);
+        let mut count = cursor.stage(&self.regions, ready, room, write);
         if count == 0 {
             let scratch = &mut self.scratch[..room.into()];
             count = (0..ready).map(|_| cursor.send_chained(&self.regions, scratch, write)).sum();
         }
-        cursor.ring.notify();
+        self.publish();
         count
     }
 

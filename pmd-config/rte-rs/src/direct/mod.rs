@@ -35,6 +35,11 @@ pub trait Port: Send + std::fmt::Debug {
 
     /// Receives up to a batch from each queue, and returns the number of frames.
     fn receive(&mut self, read: Reader<'_>) -> usize;
+
+    /// The rings behind this port, if it is a memif server with a client.
+    fn memif_server(&mut self) -> Option<&mut MemifServer> {
+        None
+    }
 }
 
 /// Uninitialized storage for a batch of slices.

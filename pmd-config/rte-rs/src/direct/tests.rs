@@ -16,7 +16,7 @@ fn link() -> (MemifServer, Link) {
     let server = thread::spawn(move || memif::serve(ours.as_fd(), |_| Ok(1)).unwrap());
     let client = memif::connect(theirs.as_fd(), 0, LAYOUT, None).unwrap();
     client.receive[0].head().store(8, SeqCst);
-    (server.join().unwrap().into(), client)
+    (MemifServer::split(server.join().unwrap(), 1).remove(0), client)
 }
 
 /// Acts as the client: echoes every received buffer to the server unchanged, and offers the buffer for receiving again.
@@ -54,6 +54,18 @@ fn single_and_chained_frames_round_trip_across_ring_wraparound() {
         reflect(&client);
         assert_eq!(received(&mut server), sent);
     }
+}
+
+#[test]
+fn staged_frames_reach_the_client_only_when_published() {
+    let (mut server, client) = link();
+    assert_eq!([5, 5].map(|most| server.stage(most, 60, &mut |_| ())), [5, 3]);
+    reflect(&client);
+    assert_eq!(server.waiting(), 0);
+
+    server.publish();
+    reflect(&client);
+    assert_eq!((server.waiting(), received(&mut server).len(), server.waiting()), (8, 8, 0));
 }
 
 #[test]

@@ -1,17 +1,22 @@
 //! The packet loop: one core sends, receives and verifies.
 
+mod prefill;
+
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Barrier, OnceLock};
 use std::time::Duration;
 
 use bridge_model::types::MacAddr;
+use hdrhistogram::CreationError;
 use rte_rs::direct::{BATCH, Port};
 use rte_rs::ticks;
-use serde::Serialize;
 
 use crate::intervals::{Backlog, Intervals};
 use crate::lacp::LacpFrame;
-use crate::latency::{Curve, Latency, Quantiles};
+use crate::latency::Latency;
+use crate::link::Ports;
 use crate::neighbor::NeighborFrame;
+use crate::outcome::{Outcome, Progress};
 use crate::profile::Stream;
 use crate::sink::Sink;
 use crate::source::Source;
@@ -22,13 +27,33 @@ use crate::tunnel::Tunnel;
 /// The packet loop and its ports.
 #[derive(Debug)]
 pub struct Engine {
-    ports: Vec<Box<dyn Port>>,
+    ports: Ports,
+    core: Core,
     /// Unsent ARP, ND and LACP replies, by port.
     pending: Vec<PendingReplies>,
     answers_lacp: bool,
     ticks_per_second: u64,
     /// Number of runs so far, used to recognize frames of an earlier run.
     runs: u8,
+}
+
+/// An engine's position among those of the generator.
+///
+/// Each core sends its own copy of every stream. It knows the others' copies too, because a device may return a frame
+/// on any queue.
+#[derive(Clone, Copy, Debug)]
+pub struct Core {
+    pub index: u8,
+    pub count: u8,
+}
+
+/// The senders and the receiver of one run.
+struct Traffic {
+    /// Each source with its port.
+    sources: Vec<(usize, Source)>,
+    sink: Sink,
+    /// The tick from which the run's times count.
+    start: u64,
 }
 
 /// Replies that a port had no room for yet. Streams on the port wait until they are sent.
@@ -47,18 +72,28 @@ pub enum Length {
     Roughly(Duration),
     /// Send one frame per flow, but for no longer than this.
     Once(Duration),
+    /// For this long, fill the rings so that each stream yields this many frames, and time how fast the device empties
+    /// them.
+    Prefilled(Duration, u16),
 }
 
-/// The counts of a run so far.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
-pub struct Progress {
-    /// Time since the start of the run.
-    pub seconds: f64,
-    /// All streams together.
-    #[serde(flatten)]
-    pub total: Tally,
-    /// Frames that were corrupted in transit.
-    pub corrupt: u64,
+/// The common start of all cores. A frame's due time counts from it, whichever core receives the frame.
+#[derive(Debug)]
+pub struct Start {
+    ready: Barrier,
+    tick: OnceLock<u64>,
+}
+
+impl Start {
+    pub const fn new(cores: usize) -> Self {
+        Self { ready: Barrier::new(cores), tick: OnceLock::new() }
+    }
+
+    /// Returns the tick of the start, once every core has called this.
+    pub fn wait(&self) -> u64 {
+        self.ready.wait();
+        *self.tick.get_or_init(ticks)
+    }
 }
 
 /// The channels between a run and the thread that monitors it.
@@ -66,51 +101,9 @@ pub struct Progress {
 pub struct Watch<'a> {
     /// Set to end the run early.
     pub stop: &'a AtomicBool,
+    pub start: &'a Start,
     /// Receives the run's progress once a second; updates are dropped when it is full.
     pub progress: rtrb::Producer<Progress>,
-}
-
-/// The results of a run.
-#[derive(Clone, Debug)]
-pub struct Outcome {
-    /// The time spent sending.
-    pub sent_for: Duration,
-    /// Frames received correctly during the sending time, with the replicas of broadcasts.
-    pub received_meanwhile: u64,
-    /// Receive rate in frames per second while neither the generator nor the device under test was preempted.
-    pub steady_rate: f64,
-    /// Median receive rate over intervals of 100 ms, in frames per second; `None` if the run was shorter than one
-    /// interval.
-    pub median_rate: Option<f64>,
-    /// The fraction of the time in which a device refused frames.
-    pub backlog: f64,
-    /// The fraction of bursts that a device accepted only in part, which shows that the device was the bottleneck.
-    pub device_full: f64,
-    /// Counts and latency quantiles of each stream.
-    pub streams: Vec<(Tally, Option<Quantiles>)>,
-    /// Combined latency curve of all rate-limited streams.
-    pub latency: Option<Curve>,
-    /// Frames that were corrupted in transit.
-    pub corrupt: u64,
-    /// Received frames that did not come from the generator.
-    pub foreign: u64,
-}
-
-impl Outcome {
-    /// The counts of all streams together.
-    pub fn total(&self) -> Tally {
-        let mut total = Tally::default();
-        for (tally, _) in &self.streams {
-            total += *tally;
-        }
-        total
-    }
-
-    /// The rate at which frames were received correctly during the sending time.
-    #[expect(clippy::cast_precision_loss, reason = "a figure to show")]
-    pub fn received_per_second(&self) -> f64 {
-        self.received_meanwhile as f64 / self.sent_for.as_secs_f64().max(f64::MIN_POSITIVE)
-    }
 }
 
 /// Counts the bursts offered to devices, and those that were not accepted completely.
@@ -140,11 +133,12 @@ const SETTLE_MAX: Duration = Duration::from_secs(5);
 
 impl Engine {
     /// Creates an engine for `ports`, which are in the order of their interfaces.
-    pub fn new(ports: Vec<Box<dyn Port>>, ticks_per_second: u64) -> Self {
+    pub fn new(ports: Ports, core: Core, ticks_per_second: u64) -> Self {
         Self {
             pending: vec![PendingReplies::default(); ports.len()],
             answers_lacp: false,
             ports,
+            core,
             ticks_per_second,
             runs: 0,
         }
@@ -161,20 +155,64 @@ impl Engine {
         streams: &[Stream],
         length: Length,
         mut watch: Watch<'_>,
-    ) -> Result<Outcome, hdrhistogram::CreationError> {
+    ) -> Result<Outcome, CreationError> {
         self.runs = self.runs.wrapping_add(1);
-        let (Length::For(duration) | Length::Roughly(duration) | Length::Once(duration)) = length;
+        let (Length::For(duration)
+        | Length::Roughly(duration)
+        | Length::Once(duration)
+        | Length::Prefilled(duration, _)) = length;
         let end = self.to_ticks(duration);
-        let source = |(index, stream): (u8, &Stream)| {
-            let frames = match length {
-                Length::For(_) | Length::Roughly(_) => u64::MAX,
-                Length::Once(_) => u64::from(stream.flows().count()),
-            };
-            Source::new(stream, index, self.runs, frames, self.ticks_per_second)
+        let traffic = self.traffic(streams, length);
+        let start = watch.start.wait();
+        let mut traffic = Traffic { start, ..traffic? };
+        let (sent_for, mut outcome) = if let Length::Prefilled(_, depth) = length {
+            self.time_fills(&mut traffic, streams, depth, end, watch.stop)?
+        } else {
+            self.send_until(&mut traffic, streams, end, &mut watch)?
         };
-        let mut sources: Vec<(usize, Source)> =
-            (0..).zip(streams).map(|each| (each.1.from, source(each))).collect();
-        let mut sink = Sink::new(streams, self.runs, self.ticks_per_second)?;
+        let Traffic { sources, mut sink, start } = traffic;
+        outcome.sent_for = self.to_duration(sent_for);
+        outcome.received_meanwhile = sink.delivered();
+        let sent = sources.iter().map(|(_, source)| source.tally(end).sent).sum();
+        let is_loss_counted = matches!(length, Length::For(_) | Length::Prefilled(..));
+        self.settle(&mut sink, start, if is_loss_counted { sent } else { 0 });
+        for (_, source) in &sources {
+            let latency = Latency::new(self.ticks_per_second)?;
+            outcome.streams.push((source.tally(sent_for.min(end)), latency));
+        }
+        let received: Vec<_> =
+            sink.tallies.iter().copied().zip(sink.latencies().cloned()).collect();
+        received.chunks(streams.len()).for_each(|of_core| outcome.add_streams(of_core));
+        Ok(Outcome { corrupt: sink.corrupt, foreign: sink.foreign, ..outcome })
+    }
+
+    fn traffic(&self, streams: &[Stream], length: Length) -> Result<Traffic, CreationError> {
+        let Core { index, count } = self.core;
+        let source = |(number, stream): (u8, &Stream)| {
+            let (frames, rate) = match length {
+                Length::Once(_) => (stream.flows().count().into(), stream.rate),
+                _ => (u64::MAX, stream.rate.map(|rate| rate / f64::from(count))),
+            };
+            let copy = Stream { rate, ..stream.clone() };
+            (stream.from, Source::new(&copy, number, self.runs, frames, self.ticks_per_second))
+        };
+        let numbers = (0..=u8::MAX).skip(usize::from(index) * streams.len());
+        let copies = vec![streams; count.into()].concat();
+        Ok(Traffic {
+            sources: numbers.zip(streams).map(source).collect(),
+            sink: Sink::new(&copies, self.runs, self.ticks_per_second)?,
+            start: 0,
+        })
+    }
+
+    /// Sends and receives without a pause. Returns the ticks that have passed, and the rates.
+    fn send_until(
+        &mut self,
+        traffic: &mut Traffic,
+        streams: &[Stream],
+        end: u64,
+        watch: &mut Watch<'_>,
+    ) -> Result<(u64, Outcome), CreationError> {
         let mut steady = Steady::new(self.ticks_per_second)?;
         let mut intervals = Intervals::new(self.ticks_per_second)?;
         let mut backlog = Backlog::new(self.ticks_per_second);
@@ -183,45 +221,35 @@ impl Engine {
         let is_paced = streams.iter().any(|stream| stream.rate.is_some());
         let min_iteration = if is_paced { 0 } else { self.to_ticks(MIN_ITERATION) };
 
-        let start = ticks();
+        let (start, Traffic { sources, sink, .. }) = (traffic.start, traffic);
         let sent_for = loop {
             let now = ticks() - start;
             let done = sources.iter().all(|(_, source)| source.is_done());
             if now >= end || done || watch.stop.load(Ordering::Relaxed) {
                 break now;
             }
-            if !self.send(&mut sources, now, &mut offers) {
+            if !self.send(sources, now, &mut offers) {
                 backlog.record(now);
                 while ticks() - start < now + min_iteration {
                     std::hint::spin_loop();
                 }
             }
-            self.receive(&mut sink, start);
+            self.receive(sink, start);
             steady.sample(now, || sink.delivered());
             intervals.sample(now, || sink.delivered());
             if now >= next_report {
                 next_report += self.ticks_per_second;
-                self.report(&mut watch, &sink, &sources, now);
+                self.report(watch, sink, sources, now);
             }
         };
-        let received_meanwhile = sink.delivered();
-        let sent = sources.iter().map(|(_, source)| source.tally(end).sent).sum();
-        self.settle(&mut sink, start, if matches!(length, Length::For(_)) { sent } else { 0 });
-        let quantiles = sink.latencies().map(Latency::quantiles);
-        // Cap the steady rate at the offered rate: paced streams exceed it briefly when catching up after a pause.
-        let offered: f64 = streams.iter().map(|stream| stream.rate.unwrap_or(f64::INFINITY)).sum();
-        Ok(Outcome {
-            sent_for: self.to_duration(sent_for),
-            received_meanwhile,
-            steady_rate: steady.per_second().min(offered),
+        let rates = Outcome {
+            steady_rate: steady.per_second(),
             median_rate: intervals.median(),
             backlog: ratio(backlog.ticks(sent_for), sent_for),
             device_full: ratio(offers.full, offers.all),
-            streams: tallies(&sink, &sources, sent_for.min(end)).zip(quantiles).collect(),
-            latency: Curve::of(sink.latencies()),
-            corrupt: sink.corrupt,
-            foreign: sink.foreign,
-        })
+            ..Outcome::default()
+        };
+        Ok((sent_for, rates))
     }
 
     /// Sends one batch from each source. Returns whether the devices accepted all due frames.
@@ -273,10 +301,10 @@ impl Engine {
     pub fn resolve(
         &mut self,
         tunnels: &[(usize, Tunnel)],
+        macs: &mut [Option<MacAddr>],
         within: Duration,
-    ) -> Vec<Option<MacAddr>> {
+    ) {
         let (interval, most) = (self.to_ticks(SOLICIT_INTERVAL), self.to_ticks(within));
-        let mut macs = vec![None; tunnels.len()];
         let begin = ticks();
         let mut ask_at = begin;
         while macs.iter().any(Option::is_none) && ticks() - begin < most {
@@ -284,7 +312,7 @@ impl Engine {
             if ask {
                 ask_at = ticks() + interval;
             }
-            for ((index, tunnel), mac) in tunnels.iter().zip(&mut macs) {
+            for ((index, tunnel), mac) in tunnels.iter().zip(&mut *macs) {
                 let Some(port) = self.ports.get_mut(*index) else { continue };
                 if ask {
                     send_control(port.as_mut(), &tunnel.solicitation());
@@ -301,7 +329,6 @@ impl Engine {
                 }
             }
         }
-        macs
     }
 
     /// Receives until no frame has arrived for a while. Waits longer while fewer than `awaited` frames have arrived.
@@ -322,7 +349,8 @@ impl Engine {
 
     fn report(&self, watch: &mut Watch<'_>, sink: &Sink, sources: &[(usize, Source)], now: u64) {
         let mut total = Tally::default();
-        for tally in tallies(sink, sources, now) {
+        let sent = sources.iter().map(|(_, source)| source.tally(now));
+        for tally in sent.chain(sink.tallies.iter().copied()) {
             total += tally;
         }
         let seconds = self.to_duration(now).as_secs_f64();
@@ -352,15 +380,6 @@ fn send_control(port: &mut dyn Port, frame: &[u8]) -> bool {
         }
     };
     port.send(1, frame.len() as u16, &mut write) == 1
-}
-
-/// Combines, per stream, the source's counts for frames due before `end` with the sink's counts.
-fn tallies(sink: &Sink, sources: &[(usize, Source)], end: u64) -> impl Iterator<Item = Tally> {
-    sink.tallies.iter().zip(sources).map(move |(judged, (_, source))| {
-        let mut tally = source.tally(end);
-        tally += *judged;
-        tally
-    })
 }
 
 #[expect(clippy::cast_precision_loss, reason = "a figure to show")]
