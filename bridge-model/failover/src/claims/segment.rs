@@ -221,12 +221,17 @@ impl Segment {
             return;
         }
         let since = self.listening_since;
+        // A sibling with a lease may be about to take over from this host's last run, which waits for no claim.
+        let may_be_outdated = !self.verdict.has_listened && context.standing != Standing::Leased;
+        let has_answered = |run: &Peer| {
+            run.has_seen(since) && !(may_be_outdated && run.claim.standing == Standing::Leased)
+        };
         let have_all_answered = !self.layout.siblings.is_empty()
             && self
                 .layout
                 .siblings
                 .keys()
-                .all(|host| self.runs_of(host).any(|run| run.has_seen(since)));
+                .all(|host| self.runs_of(host).any(has_answered));
         self.is_informed |= have_all_answered || now >= since + context.hold_time();
     }
 }

@@ -20,6 +20,7 @@ const RARE: &[(Class, u64)] = &[
     (Class::Degraded, 2),
     (Class::Degraded, 42),
     (Class::Switches, 47),
+    (Class::WrongDisk, 421),
     (Class::WrongDiskAndOther, 360),
     (Class::WrongDiskAndOther, 370),
     (Class::Alone, 256),
