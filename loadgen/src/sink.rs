@@ -102,7 +102,10 @@ impl Sink {
             let latency = Latency::new(ticks_per_second)?;
             let Stream { to, arrives, .. } = *stream;
             let (is_paced, is_split) = (stream.rate.is_some(), stream.also_to.is_some());
-            let (verified, window) = (Share::new(stream.verified), Window::default());
+            // Only a full verification tells a broadcast's copies for different peers apart.
+            let has_replicas = stream.broadcast > 0.0 && stream.copies() != Some(1);
+            let share = if has_replicas { 1.0 } else { stream.verified };
+            let (verified, window) = (Share::new(share), Window::default());
             Ok(Expected { to, arrives, is_split, verified, window, is_paced, latency })
         });
         let ends = streams.iter().flat_map(|stream| {
