@@ -7,14 +7,23 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bridge_model::types::Fid;
 
+use crate::mac::prefetch;
+
 /// A frame is remembered for the rest of its period and for the next one.
 const PERIODS_PER_SECOND: u64 = 10;
 /// The bytes at the start of a frame that are compared. They hold the IP identification and the transport checksum.
 const HEAD: usize = 96;
 /// The bytes at the end that are compared, where traffic generators number their frames.
 const TAIL: usize = 24;
-/// Shorter frames may have been padded on one path.
-const PADDED_LEN: usize = 60;
+/// Arbitrary words, one for each word that is compared.
+const KEYS: [u64; (HEAD + TAIL) / 8 + 1] = {
+    let (mut keys, mut index) = ([0x9e37_79b9_7f4a_7c15_u64; _], 1);
+    while index < keys.len() {
+        keys[index] = keys[index - 1].wrapping_mul(keys[0]).rotate_left(29);
+        index += 1;
+    }
+    keys
+};
 
 /// The path on which a frame arrived, as one of 16 bits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,6 +43,48 @@ pub(crate) fn period(now: u64, ticks_per_second: u64) -> u16 {
     ((now / (ticks_per_second / PERIODS_PER_SECOND).max(1)) & 0xffff) as u16
 }
 
+/// A frame and its path: `fingerprint:32 | slot:16 | path:16`.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Arrival(u64);
+
+impl Arrival {
+    /// Returns `None` for a frame that is not padded to the minimum length, as decapsulated ones are.
+    #[inline]
+    pub(crate) fn of(fid: Fid, frame: &[u8], Path(path): Path) -> Option<Self> {
+        // The parts overlap in a short frame, so that nothing branches on the length.
+        let head = frame.get(..frame.len().min(HEAD))?;
+        let (first, second) =
+            head.first_chunk::<{ HEAD / 2 }>().zip(head.last_chunk::<{ HEAD / 2 }>())?;
+        let tail = frame.last_chunk::<TAIL>()?;
+        let mut words = KEYS;
+        let (of_first, rest) = words.split_at_mut(HEAD / 16);
+        let (of_second, of_tail) = rest.split_at_mut(HEAD / 16);
+        let xor = |keys: &mut [u64], bytes: &[u8]| {
+            keys.iter_mut()
+                .zip(bytes.as_chunks().0)
+                .for_each(|(key, word)| *key ^= u64::from_le_bytes(*word));
+        };
+        xor(of_first, first);
+        xor(of_second, second);
+        xor(of_tail, tail);
+        // The products do not wait for each other.
+        let sum = words.as_chunks().0.iter().fold(0, |sum, [one, other]| sum ^ mix(*one, *other));
+        let hash = mix(sum ^ (u64::from(fid.0) << 32 | frame.len() as u64), KEYS[0]);
+        Some(Self(hash & !0xffff | u64::from(path)))
+    }
+
+    const fn slot(self) -> usize {
+        (self.0 >> 16 & 0xffff) as usize
+    }
+}
+
+#[inline]
+#[expect(clippy::cast_possible_truncation, reason = "folds the halves of the product")]
+const fn mix(one: u64, other: u64) -> u64 {
+    let product = one as u128 * other as u128;
+    product as u64 ^ (product >> 64) as u64
+}
+
 /// A direct-mapped table of recent frames. A frame touches one slot: `fingerprint:32 | period:16 | paths:16`.
 #[derive(Debug)]
 pub(crate) struct DuplicateFilter(Box<[AtomicU64]>);
@@ -45,30 +96,48 @@ impl Default for DuplicateFilter {
 }
 
 impl DuplicateFilter {
+    #[inline]
+    pub(crate) fn prefetch(&self, arrival: Arrival) {
+        if let Some(slot) = self.0.get(arrival.slot()) {
+            prefetch(slot);
+        }
+    }
+
     /// Records a frame, and returns whether it has just arrived by another path.
-    pub(crate) fn is_copy(&self, fid: Fid, frame: &[u8], Path(path): Path, period: u16) -> bool {
-        let (hash, path) = (fingerprint(fid, frame), u64::from(path));
-        let Some(slot) = self.0.get((hash & 0xffff) as usize) else { return false };
+    #[inline]
+    pub(crate) fn is_copy(&self, arrival: Arrival, period: u16) -> bool {
+        let (fingerprint, path) = (arrival.0 >> 32, arrival.0 & 0xffff);
+        let Some(slot) = self.0.get(arrival.slot()) else { return false };
         let is_original = |word: u64| {
             // Another worker may be in the next period already.
             let age = period.wrapping_sub((word >> 16 & 0xffff) as u16);
-            word >> 32 == hash >> 32 && matches!(age, 0 | 1 | u16::MAX) && word & path == 0
+            word >> 32 == fingerprint && matches!(age, 0 | 1 | u16::MAX) && word & path == 0
         };
-        let new = hash >> 32 << 32 | u64::from(period) << 16;
+        let new = fingerprint << 32 | u64::from(period) << 16;
         let next = |word| Some(path | if is_original(word) { word } else { new });
         slot.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next).is_ok_and(is_original)
     }
 }
 
-fn fingerprint(fid: Fid, frame: &[u8]) -> u64 {
-    let mut head = [0; HEAD];
-    head.iter_mut().zip(frame).for_each(|(to, byte)| *to = *byte);
-    let tail = frame.last_chunk().filter(|_| frame.len() > HEAD).unwrap_or(&[0; TAIL]);
-    let mix = |hash: u64, word: u64| {
-        let product = (hash ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        product ^ product >> 32
-    };
-    let words = head.as_chunks().0.iter().chain(tail.as_chunks().0);
-    let hash = words.map(|word| u64::from_le_bytes(*word)).fold(0, mix);
-    mix(hash, u64::from(fid.0) << 16 | frame.len().max(PADDED_LEN) as u64)
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn every_compared_bit_the_length_and_the_domain_change_the_fingerprint() {
+        let mut seen = BTreeSet::new();
+        let mut is_new = |fid, frame: &[u8]| {
+            seen.insert(Arrival::of(Fid(fid), frame, Path::DIRECT).unwrap().0 >> 32)
+        };
+        for len in [60, 61, 96, 97, 1514] {
+            assert!(is_new(1, &vec![0; len]) && is_new(2, &vec![0; len]));
+            for bit in (0..8 * len).filter(|bit| bit / 8 < HEAD || bit / 8 >= len - TAIL) {
+                let mut frame = vec![0; len];
+                frame[bit / 8] = 1 << (bit % 8);
+                assert!(is_new(1, &frame), "bit {bit} of {len} bytes");
+            }
+        }
+    }
 }

@@ -102,6 +102,9 @@ struct Peers {
     /// How many times each frame passes the device, over links between its ports.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=8))]
     passes: u32,
+    /// Send without a pause instead of timing prefilled rings. The generator may then be the limit.
+    #[arg(long)]
+    continuous: bool,
     /// The CPU that the generator polls on.
     #[arg(long, default_value_t = 0)]
     generator_cpu: u32,
@@ -265,6 +268,7 @@ fn beside_peers(given: &Peers) -> Result<Points, Failure> {
         device_cpu: given.device_cpu,
         seconds: given.seconds,
         passes: given.passes,
+        is_continuous: given.continuous,
     };
     let devices = Device::all(&given.devices, &given.peer)?;
     let mut cases = Case::all(&given.works, &given.macs, &given.frames);

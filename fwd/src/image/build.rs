@@ -176,7 +176,7 @@ impl Image {
         let has_suppression = domains.fids.iter().any(|fid| fid.suppresses);
         let has_rate_limits = domains.fids.iter().any(|fid| fid.has_rate_limits);
         let has_mlag_ports = tables.lags.iter().any(|lag| lag.is_shared)
-            && tables.fids.iter().any(|fid| !fid.mlag_ports.is_empty());
+            && domains.fids.iter().any(|fid| fid.mlag_port.is_some());
         let has_source_guards = domains.fids.iter().any(|fid| fid.has_source_guards);
         let has_isolation = domains.fids.iter().any(|fid| fid.has_isolation);
         Ok(Self {

@@ -158,6 +158,7 @@ impl Domains {
             has_isolation: fid.has_isolation,
             in_switchover: false,
             clamp_mtu: fid.tunnel_mtu.filter(|_| fid.clamp_mss).unwrap_or(0),
+            mlag_port: fid.mlag_ports.first().map(|(id, _)| *id),
         })
     }
 }

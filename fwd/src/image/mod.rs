@@ -253,6 +253,8 @@ pub(crate) struct FidImage {
     pub(crate) in_switchover: bool,
     /// The MTU, in bytes, that the TCP MSS is clamped to on tunnels; 0 is off.
     pub(crate) clamp_mtu: u16,
+    /// The first of the [MLAG ports](Image::mlag_ports). Most bridges have no second.
+    pub(crate) mlag_port: Option<BridgePortId>,
 }
 
 /// A learning domain as the control plane reads it.

@@ -176,16 +176,16 @@ impl Kernel for Scalar {
     }
 }
 
-/// Prefetches a bucket's cache line.
+/// Prefetches the first cache line of a value.
 #[inline(always)]
-pub(super) fn prefetch(bucket: &Bucket) {
+pub(crate) fn prefetch<T>(value: &T) {
     #[cfg(all(target_arch = "x86_64", not(loom), not(miri)))]
     {
         use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
         // SAFETY: a prefetch is a hint; it neither faults nor accesses memory as far as the program
-        // can tell, and the address is that of a live bucket. SSE is part of x86_64.
-        unsafe { _mm_prefetch::<_MM_HINT_T0>(std::ptr::from_ref(bucket).cast()) }
+        // can tell, and the address is that of a live value. SSE is part of x86_64.
+        unsafe { _mm_prefetch::<_MM_HINT_T0>(std::ptr::from_ref(value).cast()) }
     }
     #[cfg(not(all(target_arch = "x86_64", not(loom), not(miri))))]
-    let _ = bucket;
+    let _ = value;
 }

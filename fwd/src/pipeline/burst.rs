@@ -65,6 +65,7 @@ impl<I: Io> Burst for BurstJob<'_, I> {
 
         let all = Lanes::all(count);
         let (mut class, mut requests, mut policed) = (class, Lanes::NONE, Policed::NONE);
+        let mut tunnelled = Lanes::NONE;
         if image.has_burst_extras {
             let changed = port_security::apply(kernel, image, frames, scratch, class.is_some());
             if image.has_rate_limits {
@@ -78,9 +79,10 @@ impl<I: Io> Burst for BurstJob<'_, I> {
                 requests = select_arp_nd(frames, scratch);
             }
             if image.has_mlag_ports && interface.has_underlay {
-                policed.limited = policed.limited | mlag::select(image, scratch, all);
+                tunnelled = mlag::select(scratch, count);
             }
-            class = class.filter(|_| changed | requests | policed.limited == Lanes::NONE);
+            class =
+                class.filter(|_| changed | requests | tunnelled | policed.limited == Lanes::NONE);
         }
         let (mut ready, mut counted) = (Lanes::NONE, Lanes::NONE);
         let single = lookup::lookup_burst(kernel, io, image, interface, scratch, class, count);
@@ -106,13 +108,12 @@ impl<I: Io> Burst for BurstJob<'_, I> {
             if egress.backlog.has_unicast() {
                 egress.release_ahead_of(io, image, scratch, count, now);
             }
+            if tunnelled != Lanes::NONE {
+                known = known - mlag::merge_copies(image, frames, scratch, tunnelled, now);
+            }
             if refused | policed.limited != Lanes::NONE {
                 counted = egress.count_storm_drops(frames, scratch, refused, &ingress);
                 if policed.limited != Lanes::NONE {
-                    if image.has_mlag_ports {
-                        known = known
-                            - mlag::merge_copies(image, frames, scratch, policed.limited, now);
-                    }
                     counted = counted | policed.egress(egress, image, frames, scratch, &ingress);
                 }
                 if counted == all {

@@ -9,8 +9,8 @@ use wire::tunnel::Mark;
 use super::lanes::Lanes;
 use super::parse::Parsed;
 use super::scratch::{Action, Scratch};
-use crate::duplicates::{self, Path};
-use crate::frame::Frame;
+use crate::duplicates::{self, Arrival, Path};
+use crate::frame::{BURST, Frame};
 use crate::image::{ClassEntry, Image};
 
 /// Returns the path of a unicast frame that a VTEP may have flooded.
@@ -41,12 +41,10 @@ pub(crate) fn tunnel_to_df(image: &Image, parsed: &Parsed, to: usize, len: usize
     (df.is_up() && df.state.serves_mlags() && len <= usize::from(df.max_frame)).then_some(tunnel)
 }
 
-/// Selects the frames that [`merge_copies`] must see after their lookup.
-#[inline(never)]
-pub(super) fn select(image: &Image, scratch: &Scratch, all: Lanes) -> Lanes {
-    all.retain(|index| {
-        scratch.rx_metas[index].has_own_port() && path_of(image, &scratch.get(index)).is_some()
-    })
+/// Selects the frames that [`merge_copies`] must see after their lookup: those from tunnels.
+#[inline]
+pub(super) fn select(scratch: &Scratch, count: usize) -> Lanes {
+    Lanes::select(count, |index| scratch.rx_metas[index].has_own_port())
 }
 
 /// Redirects frames to the DF, and drops second copies. Returns the frames whose action has changed.
@@ -58,26 +56,57 @@ pub(super) fn merge_copies<F: Frame>(
     lanes: Lanes,
     now: u64,
 ) -> Lanes {
-    let period = duplicates::period(now, image.ticks_per_second);
-    lanes.retain(|index| {
+    let (filter, mut changed) = (&image.live.duplicates, Lanes::NONE);
+    let mut paths = [Path::DIRECT; BURST];
+    let entering = lanes.retain(|index| {
         let (parsed, action) = (scratch.get(index), scratch.actions[index]);
-        let Some((path, frame)) = path_of(image, &parsed).zip(frames.get(index)) else {
-            return false;
-        };
+        let Some(path) = path_of(image, &parsed) else { return false };
         let (class, to) = (parsed.class, action.bridge_port());
-        if let Some(tunnel) = tunnel_to_df(image, &parsed, to, frame.pkt_len()) {
-            scratch.actions[index] = Action::send(tunnel);
-            scratch.classes.set(index, ClassEntry { mark: Mark::REDIRECTED, ..class }.wide().0);
-            return true;
+        if image.bridge_ports.get(to).is_some_and(|to| !to.takes_floods())
+            && redirect_to_df(image, frames, scratch, index)
+        {
+            changed.insert(index);
+            return false;
         }
-        let fid = class.word.fid();
-        let mut ports = image.mlag_ports(fid).iter();
-        let is_copy = ports
-            .any(|(id, _)| action == Action::FLOOD || class.bridge_ports.index(*id) == to)
-            && image.live.duplicates.is_copy(fid, frame.bytes(), path, period);
-        if is_copy {
-            scratch.actions[index] = Action::drop(DropReason::MlagCopy);
-        }
-        is_copy
-    })
+        paths[index] = path;
+        let (fid, is_target) = (class.word.fid(), |id| class.bridge_ports.index(id) == to);
+        image.fid(fid).mlag_port.is_some_and(|first| {
+            is_target(first)
+                || action == Action::FLOOD
+                || image.mlag_ports(fid).iter().any(|(id, _)| is_target(*id))
+        })
+    });
+    // The filter is larger than the first caches, so all slots are prefetched before any is updated.
+    let mut arrivals = [Arrival::default(); BURST];
+    let entering = entering.retain(|index| {
+        let fid = scratch.class(index).entry().word.fid();
+        let arrival = frames.get(index).and_then(|one| Arrival::of(fid, one.bytes(), paths[index]));
+        let Some(arrival) = arrival else { return false };
+        filter.prefetch(arrival);
+        arrivals[index] = arrival;
+        true
+    });
+    let period = duplicates::period(now, image.ticks_per_second);
+    let copies = entering - entering.retain(|index| !filter.is_copy(arrivals[index], period));
+    for index in copies.indices() {
+        scratch.actions[index] = Action::drop(DropReason::MlagCopy);
+    }
+    changed | copies
+}
+
+/// Returns whether the frame now goes to the DF.
+#[inline(never)]
+fn redirect_to_df<F: Frame>(
+    image: &Image,
+    frames: &[F],
+    scratch: &mut Scratch,
+    index: usize,
+) -> bool {
+    let index = index % BURST;
+    let (parsed, to) = (scratch.get(index), scratch.actions[index].bridge_port());
+    let tunnel = frames.get(index).and_then(|one| tunnel_to_df(image, &parsed, to, one.pkt_len()));
+    let Some(tunnel) = tunnel else { return false };
+    scratch.actions[index] = Action::send(tunnel);
+    scratch.classes.set(index, ClassEntry { mark: Mark::REDIRECTED, ..parsed.class }.wide().0);
+    true
 }

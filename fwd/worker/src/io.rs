@@ -18,6 +18,8 @@ const HAND_OVER_BURST: usize = 4 * BURST;
 /// Number of bursts of copies after which a worker sends its TX buffers, if other workers share its pool. The pool is
 /// planned for this many per worker, whereas flooding one burst to a thousand VMs would take a thousand.
 const COPY_BURSTS: u32 = 32;
+/// Prefetch distance for the buffers of copies.
+const SPARES_AHEAD: usize = 6;
 
 /// A worker's transmit side: a TX queue or a route to its owner per interface, and mbufs for copies.
 #[derive(Debug)]
@@ -224,12 +226,18 @@ impl DpdkIo {
                 // Less than a burst is left in the pool, so allocate singly.
                 return self.pool.allocate().map(MbufFrame::from);
             }
+            for spare in self.spares.iter().rev().take(SPARES_AHEAD) {
+                spare.as_ref().prefetch_to_fill();
+            }
             if self.hand_over.has_peers() {
                 self.refills = self.refills.saturating_add(1);
                 if std::mem::replace(&mut self.has_refilled, true) {
                     self.hand_over.begin_flood();
                 }
             }
+        }
+        if let Some(later) = self.spares.iter().nth_back(SPARES_AHEAD) {
+            later.as_ref().prefetch_to_fill();
         }
         self.spares.pop()
     }

@@ -18,6 +18,8 @@ const POLL: Duration = Duration::from_micros(1);
 /// The looks after which a fill's missing frames count as lost. A time limit would also run out while the generator is
 /// paused.
 const POLLS_MAX: u32 = 20_000;
+/// The slots of a return ring that are left for the device's own frames, such as LACPDUs.
+const SPARE_SLOTS: usize = 64;
 
 impl Engine {
     /// Repeats fills until `end`. Returns the ticks that have passed, and the device's rate.
@@ -57,7 +59,8 @@ impl Engine {
 
     /// Stages frames of every stream, and returns how many the device must send for them.
     fn fill(&mut self, traffic: &mut Traffic, streams: &[Stream], depth: u16) -> usize {
-        let slots = self.servers().map(|server| server.receive_slots()).min().unwrap_or(0);
+        let slots = self.servers().map(|server| server.receive_slots()).min();
+        let slots = slots.unwrap_or(0).saturating_sub(SPARE_SLOTS);
         let mut expected = 0;
         for ((from, source), stream) in traffic.sources.iter_mut().zip(streams) {
             let server = self.ports.get_mut(*from).and_then(|port| port.memif_server());

@@ -7,7 +7,9 @@ use std::process::ExitCode;
 
 use clap::{Args, ValueEnum as _};
 use fwd::mac::Isa;
-use perf::instructions::{self, Budget, BudgetError, Costs, Count, CountError, Scene, Verdict};
+use perf::instructions::{
+    self, Budget, BudgetError, Costs, Count, CountError, Event, Scene, Verdict,
+};
 
 use perf::stats::as_float;
 
@@ -24,6 +26,9 @@ pub(crate) struct Instructions {
     /// Also say which functions of the source the instructions belong to, inlined ones included.
     #[arg(long)]
     functions: bool,
+    /// Count this by function, without a budget.
+    #[arg(long, value_name = "EVENT", conflicts_with = "record")]
+    profile: Option<Event>,
     /// Make what was counted the budget.
     #[arg(long)]
     record: bool,
@@ -72,6 +77,9 @@ impl Instructions {
         let scenes = if self.scenes.is_empty() { Scene::value_variants() } else { &self.scenes };
         let (mut within, mut above) = (0, 0);
         let mut out = io::stdout().lock();
+        if let Some(event) = self.profile {
+            return self.print_profiles(&mut out, &program, scenes, event);
+        }
         writeln!(
             out,
             "| scene | kernel | instructions per frame | budget | |\n|---|---|---:|---:|---|"
@@ -79,13 +87,14 @@ impl Instructions {
         for kernel in &self.kernels {
             for scene in scenes {
                 let name = scene.name();
-                let (costs, frames) = match instructions::count(&program, *scene, kernel)? {
-                    Count::Counted { costs, frames } => (costs, frames),
-                    Count::Skipped(reason) => {
-                        writeln!(out, "| {name} | {kernel} | | | skipped: {reason} |")?;
-                        continue;
-                    }
-                };
+                let (costs, frames) =
+                    match instructions::count(&program, *scene, kernel, Event::Instructions)? {
+                        Count::Counted { costs, frames } => (costs, frames),
+                        Count::Skipped(reason) => {
+                            writeln!(out, "| {name} | {kernel} | | | skipped: {reason} |")?;
+                            continue;
+                        }
+                    };
                 let spent = per_frame(costs.total(), frames);
                 if self.record {
                     budget.set(kernel, &name, spent);
@@ -110,6 +119,28 @@ impl Instructions {
         writeln!(out, "\n{within} passed, {above} failed")?;
         Ok(if above == 0 { ExitCode::SUCCESS } else { ExitCode::from(REGRESSION) })
     }
+
+    fn print_profiles(
+        &self,
+        out: &mut impl io::Write,
+        program: &Path,
+        scenes: &[Scene],
+        event: Event,
+    ) -> Result<ExitCode, Failure> {
+        for kernel in &self.kernels {
+            for scene in scenes {
+                write!(out, "{}, {kernel}: ", scene.name())?;
+                match instructions::count(program, *scene, kernel, event)? {
+                    Count::Counted { costs, frames } => {
+                        writeln!(out, "{:.2} per frame", per_frame(costs.total(), frames))?;
+                        print_functions(out, &costs, frames)?;
+                    }
+                    Count::Skipped(reason) => writeln!(out, "skipped: {reason}")?,
+                }
+            }
+        }
+        Ok(ExitCode::SUCCESS)
+    }
 }
 
 const fn verdict_text(verdict: Verdict) -> &'static str {
@@ -125,7 +156,7 @@ fn print_functions(out: &mut impl io::Write, costs: &Costs, frames: u64) -> io::
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap_or(Path::new("."));
     for entry in costs.by_function(root).iter().take(FUNCTIONS_SHOWN) {
         let spent = per_frame(entry.cost, frames);
-        writeln!(out, "    {spent:6.1}  {} {}", entry.file, entry.function)?;
+        writeln!(out, "    {spent:7.2}  {} {}", entry.file, entry.function)?;
     }
     Ok(())
 }

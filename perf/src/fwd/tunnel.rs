@@ -17,7 +17,7 @@ use super::rig::{self, Rig, SceneError};
 use super::traffic::{BATCH, Run, Times, frames};
 use crate::stats::Summary;
 use frames::{Frames, NEIGHBOR};
-pub use setup::{Checksums, Setup, Sizes, Uplinks};
+pub use setup::{Checksums, Setup, Sibling, Sizes, Uplinks};
 
 const TRUNK: InterfaceId = InterfaceId(0);
 const UPLINKS: [InterfaceId; 2] = [InterfaceId(1), InterfaceId(2)];
@@ -200,6 +200,9 @@ impl Scene {
         rig.control.resolve_next_hops(NEIGHBOR);
         if setup.uplinks == Uplinks::Lag {
             rig.control.activate_lag("bond", &UPLINKS)?;
+        }
+        if setup.sibling == Sibling::Mlag {
+            rig.control.activate_lag("shared", &[TRUNK])?;
         }
         let mut frames = vec![Frames::on_trunk(&setup)?];
         // The members of a LAG share one link.

@@ -7,7 +7,36 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-/// The execution count and source location of one instruction.
+/// What callgrind counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Event {
+    Instructions,
+    /// Reads and writes that miss a simulated first-level data cache. The simulation ignores prefetches.
+    Misses,
+    /// Branches that a simple simulated predictor gets wrong.
+    Mispredictions,
+}
+
+impl Event {
+    pub(super) const fn option(self) -> Option<&'static str> {
+        match self {
+            Self::Instructions => None,
+            Self::Misses => Some("--cache-sim=yes"),
+            Self::Mispredictions => Some("--branch-sim=yes"),
+        }
+    }
+
+    /// The columns of a profile whose sum is this event's count.
+    const fn columns(self) -> &'static [&'static str] {
+        match self {
+            Self::Instructions => &["Ir"],
+            Self::Misses => &["D1mr", "D1mw"],
+            Self::Mispredictions => &["Bcm", "Bim"],
+        }
+    }
+}
+
+/// The event count and source location of one instruction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct InstructionCost {
     file: String,
@@ -27,13 +56,17 @@ pub struct FunctionCost {
     /// Source path, relative to the repository root if the file is inside it.
     pub file: String,
     pub function: String,
-    /// Number of instructions executed.
+    /// Number of events.
     pub cost: u64,
 }
 
 impl Costs {
     /// Parses the text of a callgrind profile.
-    pub fn parse(profile: &str) -> Self {
+    pub fn parse(profile: &str, event: Event) -> Self {
+        let names =
+            profile.lines().find_map(|line| line.strip_prefix("events:")).unwrap_or_default();
+        let wanted: Vec<bool> =
+            names.split_whitespace().map(|name| event.columns().contains(&name)).collect();
         let mut costs: BTreeMap<u64, InstructionCost> = BTreeMap::new();
         let (mut file, mut symbol) = ("", "");
         // The line after a call holds the callee's inclusive cost. Skip it, since the callee's own lines count it too.
@@ -48,7 +81,7 @@ impl Costs {
                 }
                 continue;
             }
-            let Some((address, number, cost)) = cost_line(line) else { continue };
+            let Some((address, number, cost)) = cost_line(line, &wanted) else { continue };
             if std::mem::take(&mut is_call) {
                 continue;
             }
@@ -63,7 +96,7 @@ impl Costs {
         Self(costs)
     }
 
-    /// Returns the total number of instructions executed.
+    /// Returns the total number of events.
     pub fn total(&self) -> u64 {
         self.0.values().map(|spent| spent.cost).sum()
     }
@@ -97,11 +130,13 @@ impl Costs {
     }
 }
 
-/// Parses a cost line into address, source line and instruction count.
-fn cost_line(line: &str) -> Option<(u64, u32, u64)> {
+/// Parses a cost line into address, source line and the sum of the `wanted` columns. Trailing zeros are left out.
+fn cost_line(line: &str, wanted: &[bool]) -> Option<(u64, u32, u64)> {
     let mut words = line.split_whitespace();
     let address = u64::from_str_radix(words.next()?.strip_prefix("0x")?, 16).ok()?;
-    Some((address, words.next()?.parse().ok()?, words.next()?.parse().ok()?))
+    let number = words.next()?.parse().ok()?;
+    let costs = words.zip(wanted).filter(|(_, is_wanted)| **is_wanted);
+    Some((address, number, costs.map(|(cost, _)| cost.parse::<u64>().ok()).sum::<Option<_>>()?))
 }
 
 /// Returns the last function that begins at or before the 1-based line `number`.

@@ -1,5 +1,5 @@
 //! Instructions per packet, counted by callgrind. The count does not depend on machine load, so a test can enforce a
-//! budget. It ignores cache misses, which the cycle benchmarks cover.
+//! budget. Cache misses and mispredictions can be simulated too, and have no budget.
 //!
 //! Each benchmark scenario runs in a process of its own under valgrind. That process calls the forwarder through
 //! functions named `counted_forwarding`, and callgrind counts only what runs inside them.
@@ -24,7 +24,7 @@ use crate::fwd::tunnel::{self, Operation, Setup};
 use crate::fwd::{self, Direction, Order, SceneError};
 
 pub use budget::{Budget, BudgetError, Verdict};
-pub use callgrind::{Costs, FunctionCost};
+pub use callgrind::{Costs, Event, FunctionCost};
 
 /// The scenes whose instructions are counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
@@ -61,6 +61,8 @@ pub enum Scene {
     /// The same with 1000 peers.
     #[value(name = "gateway-1000")]
     Gateway1000,
+    /// As gateway-50, as the DF of an MLAG, which filters the copies of flooded unicast.
+    GatewayMlag,
     /// Both directions with 50 peers, over IPv6.
     UnderlayV6,
     /// Both directions with 50 peers that send UDP checksums, over a LAG of two links.
@@ -119,6 +121,7 @@ impl Scene {
             Self::PeersDecap => vxlan(Setup::PEERS, Operation::Decapsulate),
             Self::Gateway50 => vxlan(Setup::GATEWAY_50, Operation::Both),
             Self::Gateway1000 => vxlan(Setup::GATEWAY_1000, Operation::Both),
+            Self::GatewayMlag => vxlan(Setup::GATEWAY_MLAG, Operation::Both),
             Self::UnderlayV6 => vxlan(Setup::UNDERLAY_V6, Operation::Both),
             Self::UnderlayLag => vxlan(Setup::UNDERLAY_LAG, Operation::Both),
             Self::UnderlayEcmp => vxlan(Setup::UNDERLAY_ECMP, Operation::Both),
@@ -164,8 +167,13 @@ pub enum CountError {
     System(#[from] io::Error),
 }
 
-/// Counts a benchmark scenario's instructions by running `program`, this executable, under valgrind.
-pub fn count(program: &Path, scene: Scene, kernel: &str) -> Result<Count, CountError> {
+/// Counts a benchmark scenario's events by running `program`, this executable, under valgrind.
+pub fn count(
+    program: &Path,
+    scene: Scene,
+    kernel: &str,
+    event: Event,
+) -> Result<Count, CountError> {
     let folder = tempfile::tempdir()?;
     let file = folder.path().join("callgrind.out");
     let mut command = Command::new("valgrind");
@@ -175,6 +183,7 @@ pub fn count(program: &Path, scene: Scene, kernel: &str) -> Result<Count, CountE
         "--toggle-collect=*counted_forwarding*",
     ]);
     command.args(["--compress-strings=no", "--compress-pos=no", "--dump-instr=yes"]);
+    command.args(event.option());
     command.arg([OsStr::new("--callgrind-out-file="), file.as_os_str()].join(OsStr::new("")));
     command.arg(program).args(["count", &scene.name(), "--kernel", kernel]);
     let output = match command.output() {
@@ -188,7 +197,7 @@ pub fn count(program: &Path, scene: Scene, kernel: &str) -> Result<Count, CountE
     }
     let said = String::from_utf8_lossy(&output.stdout);
     let frames = said.trim().parse().ok().filter(|_| output.status.success());
-    let costs = Costs::parse(&std::fs::read_to_string(&file).unwrap_or_default());
+    let costs = Costs::parse(&std::fs::read_to_string(&file).unwrap_or_default(), event);
     match frames {
         Some(frames) if costs.total() > 0 => Ok(Count::Counted { costs, frames }),
         _ => {

@@ -30,7 +30,7 @@ totals: 190
 
 #[test]
 fn callee_cost_is_not_counted_again_in_the_caller() {
-    assert_eq!(Costs::parse(PROFILE).total(), 190);
+    assert_eq!(Costs::parse(PROFILE, Event::Instructions).total(), 190);
 }
 
 #[test]
@@ -39,7 +39,7 @@ fn instructions_are_attributed_to_their_source_function() {
     fs::create_dir(root.path().join("src")).unwrap();
     let source = "// fn nobody()\npub fn first<T>() {\n    one }\nfn second() {\n    two }\n";
     fs::write(root.path().join("src/a.rs"), source).unwrap();
-    let functions = Costs::parse(PROFILE).by_function(root.path());
+    let functions = Costs::parse(PROFILE, Event::Instructions).by_function(root.path());
     let found: Vec<_> = functions.iter().map(|p| (&*p.file, &*p.function, p.cost)).collect();
     // Standard library code inlined into `first` counts for `first`.
     let expected = [("src/a.rs", "first", 120), ("???", "memcpy", 40), ("src/a.rs", "second", 30)];
@@ -101,4 +101,10 @@ fn budget_of_a_guarded_port_is_within_15_percent_of_an_unguarded_one() {
         let guarded = of(Scene::Guard1).max(of(Scene::Guard100));
         assert!(guarded <= 1.15 * of(Scene::VlanPush), "{kernel}");
     }
+}
+
+#[test]
+fn simulated_event_sums_its_columns_also_in_shortened_lines() {
+    let profile = "events: Ir Bc Bcm Bi Bim\n0x1 1 100 50 3 20 4\n0x2 1 100 50 5\n0x3 1 100\n";
+    assert_eq!(Costs::parse(profile, Event::Mispredictions).total(), 12);
 }

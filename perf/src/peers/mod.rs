@@ -169,7 +169,7 @@ fn measure_case<'d>(
     case: Case,
 ) -> Result<Vec<DeviceResult<'d>>, PeersError> {
     let (mut memif, others): (Vec<_>, Vec<_>) =
-        devices.partition(|device| device.link(case.work) == Link::Memif);
+        devices.partition(|device| device.link(case.work) == Link::Memif && !trial.is_continuous);
     // A cluster keeps polling while later devices start.
     memif.sort_by_key(|device| device.is_clustered(case));
     let alternated = trial.alternate(&memif, case)?;

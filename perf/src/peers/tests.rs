@@ -64,8 +64,15 @@ fn case_label_names_only_the_parameters_that_are_set() {
 fn generator_and_device_need_distinct_existing_cpus() {
     for device_cpu in [0, 100_000] {
         let (generator, sluiced) = (PathBuf::new(), PathBuf::new());
-        let trial =
-            Trial { generator, sluiced, generator_cpu: 0, device_cpu, seconds: 1.0, passes: 1 };
+        let trial = Trial {
+            generator,
+            sluiced,
+            generator_cpu: 0,
+            device_cpu,
+            seconds: 1.0,
+            passes: 1,
+            is_continuous: false,
+        };
         let found = trial.search(&Device::gateway().unwrap(), Case::new(Work::Access, 1), &[]);
         assert!(matches!(found, Err(PeersError::Cpus(..))), "{found:?}");
     }

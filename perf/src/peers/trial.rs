@@ -28,6 +28,8 @@ pub struct Trial {
     pub seconds: f64,
     /// Number of times a frame passes through the device, over loopback links between its ports.
     pub passes: u32,
+    /// Whether memif devices too get a continuous stream, one after another, instead of prefilled rings.
+    pub is_continuous: bool,
 }
 
 /// The fields of the generator's result file that the comparison uses.
@@ -90,9 +92,9 @@ impl GeneratorResult {
     }
 }
 
-/// The frames that each stream yields in one fill: what the smallest ring of any device holds, with zero copy and
+/// The frames that each stream yields in one fill: what the smallest ring of any device takes, with zero copy and
 /// without.
-const FILL: (u16, u16) = (1024, 512);
+const FILL: (u16, u16) = (960, 448);
 
 const RESULT: &str = "result.json";
 

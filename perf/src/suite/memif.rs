@@ -20,7 +20,15 @@ pub(super) fn trial(context: &Context<'_>, seconds: f64) -> Result<Trial, RowErr
         return Err(RowError::Unavailable("a generator and a device need a core each".to_owned()));
     }
     let [generator_cpu, device_cpu] = context.plan.cpus;
-    Ok(Trial { generator, sluiced, generator_cpu, device_cpu, seconds, passes: 1 })
+    Ok(Trial {
+        generator,
+        sluiced,
+        generator_cpu,
+        device_cpu,
+        seconds,
+        passes: 1,
+        is_continuous: false,
+    })
 }
 
 /// P1: VLAN bridging rate compared with the peers.

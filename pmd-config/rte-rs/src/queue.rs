@@ -230,10 +230,10 @@ impl RxQueue {
 
     /// Sets `lookahead` to the frames that the next [`receive`](Self::receive) is known to return. Only memif knows any.
     #[inline]
-    pub fn look_ahead(&mut self, lookahead: &mut memif::Lookahead) {
+    pub fn look_ahead(&mut self, lookahead: &mut memif::Lookahead, other_line: memif::OtherLine) {
         lookahead.clear();
         if let Receive::Memif(queue) = &mut self.0 {
-            queue.look_ahead(lookahead);
+            queue.look_ahead(lookahead, other_line);
         }
     }
 }

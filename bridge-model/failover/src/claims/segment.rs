@@ -227,11 +227,7 @@ impl Segment {
             run.has_seen(since) && !(may_be_outdated && run.claim.standing == Standing::Leased)
         };
         let have_all_answered = !self.layout.siblings.is_empty()
-            && self
-                .layout
-                .siblings
-                .keys()
-                .all(|host| self.runs_of(host).any(has_answered));
+            && self.layout.siblings.keys().all(|host| self.runs_of(host).any(has_answered));
         self.is_informed |= have_all_answered || now >= since + context.hold_time();
     }
 }

@@ -37,6 +37,16 @@ pub enum Uplinks {
     Lag,
 }
 
+/// A second gateway on the segment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sibling {
+    None,
+    /// It stands by, and the trunk forwards under a lease.
+    Standby,
+    /// It shares the trunk's LAG, and the measured gateway is the DF.
+    Mlag,
+}
+
 /// A gateway and its traffic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Setup {
@@ -53,8 +63,7 @@ pub struct Setup {
     /// Every second pair of end hosts uses IPv6.
     pub is_dual_stack: bool,
     pub uplinks: Uplinks,
-    /// A second gateway stands by, and the trunk forwards under a lease.
-    pub is_redundant: bool,
+    pub sibling: Sibling,
 }
 
 impl Setup {
@@ -68,7 +77,7 @@ impl Setup {
         sizes: Sizes::Fixed(64),
         is_dual_stack: false,
         uplinks: Uplinks::One,
-        is_redundant: false,
+        sibling: Sibling::None,
     };
     /// Many peers, and checksums in both directions.
     pub const PEERS: Self = Self { peers: 50, checksums: Checksums::Both, ..Self::ONE_PEER };
@@ -79,10 +88,11 @@ impl Setup {
         checksums: Checksums::Received,
         sizes: Sizes::Imix,
         is_dual_stack: true,
-        is_redundant: true,
+        sibling: Sibling::Standby,
         ..Self::PEERS
     };
     pub const GATEWAY_1000: Self = Self { peers: 1000, ..Self::GATEWAY_50 };
+    pub const GATEWAY_MLAG: Self = Self { sibling: Sibling::Mlag, ..Self::GATEWAY_50 };
     pub const UNDERLAY_V6: Self = Self { encap: Encap::VxlanV6, ..Self::PEERS };
     pub const UNDERLAY_LAG: Self =
         Self { uplinks: Uplinks::Lag, checksums: Checksums::Received, ..Self::PEERS };
@@ -152,20 +162,28 @@ impl Setup {
         let mut hosts = self.host("gw", self.local(), self.uplinks);
         let mut trunks = "{name: t, gatewayBridge: g, host: gw, interface: trunk}".to_owned();
         let mut zone = format!("name: z, kind: {}, bfd: off", self.encap.kind());
-        if self.is_redundant {
+        let (is_redundant, mut mode, mut lags) =
+            (self.sibling != Sibling::None, "lease", String::new());
+        if is_redundant {
             let _ = write!(hosts, ", {}", self.host("standby", self.address(2), Uplinks::One));
             trunks += ", {name: t2, gatewayBridge: g, host: standby, interface: trunk}";
         }
-        zone += if self.is_redundant { ", hosts: [gw, standby]" } else { ", hosts: [gw]" };
+        if self.sibling == Sibling::Mlag {
+            (mode, trunks) = ("mlag", "{name: t, gatewayBridge: g, lag: shared}".to_owned());
+            lags += "{name: shared, members: [{host: gw, interface: trunk}, {host: standby, interface: trunk}]}, ";
+        }
+        zone += if is_redundant { ", hosts: [gw, standby]" } else { ", hosts: [gw]" };
         if self.checksums == Checksums::Both && self.encap.is_vxlan() {
             zone += ", udpChecksum: computed";
         }
-        let mut site = format!(
-            "hosts: [{hosts}]\ngatewayBridges: [{{name: g}}]\ntrunks: [{trunks}]\ntunnelZones: [{{{zone}}}]\n"
-        );
         if self.uplinks == Uplinks::Lag {
-            site += "lags: [{name: bond, members: [{host: gw, interface: up}, {host: gw, interface: up2}]}]\n";
+            lags +=
+                "{name: bond, members: [{host: gw, interface: up}, {host: gw, interface: up2}]}";
         }
+        let site = format!(
+            "hosts: [{hosts}]\ngatewayBridges: [{{name: g, mode: {mode}}}]\ntrunks: [{trunks}]\n\
+             tunnelZones: [{{{zone}}}]\nlags: [{lags}]\n"
+        );
         let mut vids_by_peer = vec![BTreeSet::new(); self.peers.max(1).into()];
         for pair in self.pairs() {
             vids_by_peer[pair.peer as usize].insert(pair.vid);

@@ -3,7 +3,7 @@
 //! A free buffer has one reference, one segment and no `next`. The rest of its first cache line is set when it receives
 //! a frame, and its second cache line is never touched.
 
-use crate::mbuf::HEADROOM;
+use crate::mbuf::{HEADROOM, Mbuf};
 use crate::mempool::Mempool;
 use dpdk_sys::rte_mbuf;
 use std::arch::x86_64::{__m128i, _MM_HINT_T0, _mm_prefetch};
@@ -98,6 +98,17 @@ pub(super) unsafe fn set_frame(buffer: *mut rte_mbuf, len: u32) {
     store(offset_of!(rte_mbuf, data_off), [u32::from(HEADROOM) | 1 << 16, 1, 0, 0]);
     // Sets `packet_type`, `pkt_len`, `data_len`, `vlan_tci` and `hash`.
     store(offset_of!(rte_mbuf, packet_type), [0, len, len, 0]);
+}
+
+impl Mbuf {
+    /// Prefetches what a short frame and its tunnel headers will overwrite in this empty buffer. A NIC or a memif peer
+    /// has read those lines last.
+    #[inline]
+    pub fn prefetch_to_fill(&self) {
+        let frame = frame_of(self.as_raw());
+        prefetch_to_write(frame);
+        prefetch_to_write(frame.wrapping_sub(CACHE_LINE));
+    }
 }
 
 /// Returns an address in the frame's second cache line, or in its first if the frame fits in one line.

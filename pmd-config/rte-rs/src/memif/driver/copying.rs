@@ -2,7 +2,7 @@
 
 use super::buffers::{self, MbufSlot, frame_of, prefetch, prefetch_to_write, second_line};
 use super::cursor::{Cursor, QueueStats, at_most};
-use super::lookahead::{FrameLength, Lookahead};
+use super::lookahead::{Lookahead, OtherLine};
 use crate::SharedMemory;
 use crate::devargs::Role;
 use crate::mbuf::Mbuf;
@@ -24,8 +24,8 @@ pub(super) struct Copying {
     /// For a client, the buffer of slot 0; the buffers of the other slots follow it. `None` for a server.
     first: Option<Descriptor>,
     pool: Mempool,
-    /// The length of the frames received last.
-    length: FrameLength,
+    /// What the frames received last have needed.
+    other_line: OtherLine,
 }
 
 impl Copying {
@@ -36,7 +36,7 @@ impl Copying {
         pool: Mempool,
     ) -> Self {
         let first = (role == Role::Client).then(|| ring.get(0));
-        Self { cursor: Cursor::new(ring, role), regions, first, pool, length: FrameLength::OneLine }
+        Self { cursor: Cursor::new(ring, role), regions, first, pool, other_line: OtherLine::None }
     }
 
     /// Number of slots that this side owns at the start: all for a client, none for a server.
@@ -107,7 +107,7 @@ impl Copying {
         unsafe { buffers::free(&self.pool, &bufs[count..]) };
         self.refill();
         self.cursor.prefetch(self.cursor.known(0).min(2 * wanted));
-        self.length = FrameLength::of(count, total_len);
+        self.other_line = OtherLine::to_copy(count, total_len);
         stats.count(count, total_len);
         count
     }
@@ -118,7 +118,11 @@ impl Copying {
         let region =
             slots.first().and_then(|slot| self.regions.get(usize::from(slot.get().region)));
         if let Some(region) = region {
-            lookahead.set(slots.iter().map(|slot| hint(region, slot.offset())), self.length, false);
+            lookahead.set(
+                slots.iter().map(|slot| hint(region, slot.offset())),
+                self.other_line,
+                false,
+            );
         }
     }
 

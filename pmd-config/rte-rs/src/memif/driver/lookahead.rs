@@ -14,8 +14,8 @@ use std::ptr::without_provenance;
 pub struct Lookahead {
     addresses: [usize; BURST],
     len: usize,
-    /// Offset of the second cache line to prefetch; 0 if the frames fit in one.
-    second_line: usize,
+    /// Offset of another cache line to prefetch; 0 for none.
+    other_line: isize,
     /// The frames are in pool buffers, where they will be rewritten. Otherwise they are only copied.
     is_in_place: bool,
 }
@@ -23,7 +23,7 @@ pub struct Lookahead {
 impl Lookahead {
     /// A value without frames.
     pub const EMPTY: Self =
-        Self { addresses: [0; BURST], len: 0, second_line: 0, is_in_place: false };
+        Self { addresses: [0; BURST], len: 0, other_line: 0, is_in_place: false };
 
     /// Prefetches the start of the frame at `index` of the next burst, if there is one.
     #[inline]
@@ -32,13 +32,11 @@ impl Lookahead {
         let frame: *const u8 = without_provenance(address);
         if self.is_in_place {
             prefetch_to_write(frame);
-            prefetch_to_write(frame.wrapping_add(self.second_line));
-            // Tags and tunnel headers are written to the previous cache line.
-            prefetch_to_write(frame.wrapping_sub(CACHE_LINE));
+            prefetch_to_write(frame.wrapping_offset(self.other_line));
             prefetch_to_write(frame.wrapping_sub(FRAME_OFFSET));
         } else {
             prefetch(frame);
-            prefetch(frame.wrapping_add(self.second_line));
+            prefetch(frame.wrapping_offset(self.other_line));
         }
     }
 
@@ -47,17 +45,16 @@ impl Lookahead {
         self.len = 0;
     }
 
-    /// Replaces the frames. They are expected to be as long as the `previous` ones, because reading their descriptors
-    /// for the lengths would cost more than a wrong guess.
+    /// Replaces the frames.
     #[inline]
     pub(super) fn set(
         &mut self,
         frames: impl ExactSizeIterator<Item = *const u8>,
-        previous: FrameLength,
+        other_line: OtherLine,
         is_in_place: bool,
     ) {
         self.len = frames.len();
-        self.second_line = if previous == FrameLength::OneLine { 0 } else { CACHE_LINE };
+        self.other_line = other_line as isize;
         self.is_in_place = is_in_place;
         for (address, frame) in self.addresses.iter_mut().zip(frames) {
             *address = frame.addr();
@@ -65,16 +62,21 @@ impl Lookahead {
     }
 }
 
-/// The average length of the frames of a burst.
+/// The cache line beside a frame's first that its receiver will need. The value is its offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum FrameLength {
-    OneLine,
-    Longer,
+pub enum OtherLine {
+    None = 0,
+    /// The headroom, where tags and tunnel headers are written.
+    Previous = -64,
+    /// The rest of a long frame, or the inner headers of a tunnel packet.
+    Next = 64,
 }
 
-impl FrameLength {
+impl OtherLine {
+    /// The line that a copy needs, if the next frames are as long as these. Reading their descriptors for the lengths
+    /// would cost more than a wrong guess.
     #[inline]
-    pub(super) const fn of(frames: usize, total_len: u32) -> Self {
-        if total_len as usize > frames * CACHE_LINE { Self::Longer } else { Self::OneLine }
+    pub(super) const fn to_copy(frames: usize, total_len: u32) -> Self {
+        if total_len as usize > frames * CACHE_LINE { Self::Next } else { Self::None }
     }
 }

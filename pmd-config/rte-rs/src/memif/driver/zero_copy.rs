@@ -3,9 +3,9 @@
 //! Each slot's buffer is recorded in private memory. Only a descriptor's length and `NEXT` flag are read back from
 //! shared memory.
 
-use super::buffers::{self, MbufSlot, PoolFile, frame_of, prefetch_to_write, second_line};
+use super::buffers::{self, MbufSlot, PoolFile, frame_of, prefetch_to_write};
 use super::cursor::{Cursor, Position, QueueStats, at_most};
-use super::lookahead::{FrameLength, Lookahead};
+use super::lookahead::{Lookahead, OtherLine};
 use crate::devargs::Role;
 use crate::mbuf::Mbuf;
 use crate::memif::{Descriptor, Ring};
@@ -30,8 +30,8 @@ pub(super) struct ZeroCopy {
     oldest: Position,
     pool: Mempool,
     file: PoolFile,
-    /// The length of the frames received last.
-    length: FrameLength,
+    /// What the receiver asked for in its last look-ahead.
+    other_line: OtherLine,
 }
 
 // SAFETY: `ZeroCopy` owns the buffers that it points to, and buffers are not tied to a thread.
@@ -46,7 +46,7 @@ impl ZeroCopy {
             oldest: Position::START,
             pool,
             file,
-            length: FrameLength::OneLine,
+            other_line: OtherLine::None,
         }
     }
 
@@ -83,29 +83,27 @@ impl ZeroCopy {
     }
 
     #[inline]
-    pub(super) fn look_ahead(&self, lookahead: &mut Lookahead) {
+    pub(super) fn look_ahead(&mut self, lookahead: &mut Lookahead, other_line: OtherLine) {
+        self.other_line = other_line;
         let frames = self.lent[self.cursor.next_slots(0, BURST)].iter().map(|lent| {
             // SAFETY: the server's position is not past ours, so the slot has a buffer.
             frame_of(unsafe { lent.assume_init() }).cast_const()
         });
-        lookahead.set(frames, self.length, true);
+        lookahead.set(frames, other_line, true);
     }
 
     #[inline]
     fn take_frames(&mut self, wanted: u16, bufs: &mut [MbufSlot], stats: &QueueStats) -> usize {
         let (run, room) =
             (self.cursor.slot_range(self.cursor.next.get(), wanted), self.pool.data_room().into());
-        let (mut count, mut total_len) = (0, 0);
+        let (mut count, mut total_len, other_line) = (0, 0, self.other_line as isize);
         let slots = self.cursor.ring.all()[run.clone()].iter().zip(&self.lent[run]);
         for ((slot, lent), buf) in slots.zip(bufs) {
             // SAFETY: the server's position is not past ours, so the slot has a buffer.
             let buffer = unsafe { lent.assume_init() };
             let (frame, (flags, len)) = (frame_of(buffer), slot.flags_and_len());
             prefetch_to_write(frame);
-            // Tags and tunnel headers are written to the previous cache line, and an inner frame extends into the next
-            // one.
-            prefetch_to_write(frame.wrapping_sub(1));
-            prefetch_to_write(second_line(frame, len));
+            prefetch_to_write(frame.wrapping_offset(other_line));
             if flags & Descriptor::NEXT != 0 || len > room {
                 break;
             }
@@ -120,7 +118,6 @@ impl ZeroCopy {
         if count == 0 {
             self.skip_frame(stats);
         }
-        self.length = FrameLength::of(count.into(), total_len);
         stats.count(count.into(), total_len);
         count.into()
     }
