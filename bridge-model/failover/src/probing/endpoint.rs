@@ -2,7 +2,7 @@
 
 mod diagnosis;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bridge_model::compile::NameHash;
@@ -21,6 +21,8 @@ use crate::gateway::Cover;
 pub(super) struct Endpoint {
     pub(super) plan: Plan,
     pub(super) paths: Vec<Path>,
+    /// The peers whose claims have arrived, also before a loss of carrier.
+    pub(super) heard: BTreeSet<Name>,
     sweep: Sweep,
     counters: BTreeMap<Name, Counters>,
     overrun_at: Option<Duration>,
@@ -43,11 +45,12 @@ struct Withdrawal {
 }
 
 impl Endpoint {
-    pub(super) fn new(plan: Plan) -> Self {
+    pub(super) fn new(heard: BTreeSet<Name>, plan: Plan) -> Self {
         Self {
             paths: plan.peers.iter().map(Path::new).collect(),
             bpdu_at: plan.expects_bpdus.then_some(Duration::ZERO),
             plan,
+            heard,
             sweep: Sweep::default(),
             counters: BTreeMap::new(),
             overrun_at: None,
@@ -65,6 +68,7 @@ impl Endpoint {
         let paths = plan.peers.iter().map(|peer| {
             known.remove(&peer.name).map_or_else(|| Path::new(peer), |path| path.with_peer(peer))
         });
+        self.heard.retain(|name| plan.peers.iter().any(|peer| peer.name == *name));
         self.lacking.retain(|vid, _| plan.vids.contains(*vid));
         Self { paths: paths.collect(), plan, ..self }
     }
@@ -102,7 +106,9 @@ impl Endpoint {
     pub(super) fn record_report(&mut self, own: Stamp, report: Report) {
         // The signals differ while one host lacks a change of the site.
         if let Some(at) = self.position(report.from).filter(|_| report.signal == self.plan.signal) {
-            self.paths[at].record_report(own, report, self.plan.has_tree);
+            let expects_claims =
+                self.plan.has_tree || self.heard.contains(&self.paths[at].peer.name);
+            self.paths[at].record_report(own, report, expects_claims);
         }
     }
 
@@ -119,6 +125,7 @@ impl Endpoint {
             && self.plan.signal == Signal::Claims
         {
             self.paths[sender].record_claim(vid);
+            self.heard.insert(self.paths[sender].peer.name.clone());
             self.record_signal(now, sender, vid);
         }
     }

@@ -145,6 +145,8 @@ pub struct Prober {
     /// Indexed by [`Signal`].
     rounds: [Rounds; 2],
     endpoints: Vec<Endpoint>,
+    /// For each endpoint without carrier, the peers that it had heard.
+    heard: BTreeMap<Name, BTreeSet<Name>>,
     joined: BTreeSet<Name>,
     /// The withdrawals and faults that were last reported to the caller.
     withdrawn: Withdrawn,
@@ -161,6 +163,7 @@ impl Prober {
             host,
             rounds,
             endpoints: Vec::new(),
+            heard: BTreeMap::new(),
             joined: BTreeSet::new(),
             withdrawn: Withdrawn::default(),
             faults: Faults::new(),
@@ -262,9 +265,11 @@ impl Prober {
         {
             self.endpoints.push(match before.iter().position(|one| one.plan.name == plan.name) {
                 Some(at) => before.swap_remove(at).with_plan(plan),
-                None => Endpoint::new(plan),
+                None => Endpoint::new(self.heard.remove(&plan.name).unwrap_or_default(), plan),
             });
         }
+        self.heard.extend(before.into_iter().map(|gone| (gone.plan.name, gone.heard)));
+        self.heard.retain(|trunk, _| host.topology.trunks.contains_key(trunk));
     }
 
     fn record_report(&mut self, report: Report) {

@@ -207,7 +207,7 @@ impl Path {
     }
 
     /// Records a report of the peer. `own` is this host's stamp.
-    pub(super) fn record_report(&mut self, own: Stamp, report: Report, has_tree: bool) {
+    pub(super) fn record_report(&mut self, own: Stamp, report: Report, expects_claims: bool) {
         if report.stamp.run != self.stamp.run {
             self.session = None;
         } else if report.stamp.round <= self.stamp.round {
@@ -223,7 +223,7 @@ impl Path {
             let grace = match report.signal {
                 _ if !self.vlans.heard().is_empty() => 0,
                 Signal::Probes => self.peer.vlan_count.div_ceil(PER_ROUND),
-                Signal::Claims if has_tree => self.peer.vlan_count,
+                Signal::Claims if expects_claims => self.peer.vlan_count,
                 // Switches need not pass claims between the trunks, so their loss counts only once they have.
                 Signal::Claims => usize::MAX,
             };
