@@ -1,6 +1,6 @@
 //! Runs an engine on each of the generator's CPUs, and sums their results.
 
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
@@ -57,12 +57,15 @@ impl Cores {
         eal: Option<&Eal>,
         tunnels: &[(usize, Tunnel)],
         within: Duration,
+        stop: &AtomicBool,
     ) -> Result<Vec<Option<MacAddr>>, CoreError> {
         let ask = || {
             let _lcore = on_core(eal, self.0.first().ok_or(CoreError::Ended)?.0)?;
             let mut macs = vec![None; tunnels.len()];
             let turns = 0..=within.as_millis() / RESOLVE_TURN.as_millis();
-            for (core, _) in (0..self.0.len()).cycle().zip(turns) {
+            for (core, _) in
+                (0..self.0.len()).cycle().zip(turns.take_while(|_| !stop.load(Ordering::Relaxed)))
+            {
                 self.0[core].1.resolve(tunnels, &mut macs, RESOLVE_TURN);
             }
             Ok(macs)

@@ -209,7 +209,7 @@ impl Session {
     /// Waits for the links, lets the device learn all MACs, and warms up.
     pub fn prepare(&mut self, times: Times, stop: &AtomicBool) -> Result<(), SessionError> {
         self.wait_for_links(times.wait, stop)?;
-        self.resolve(times.wait)?;
+        self.resolve(times.wait, stop)?;
         // Send in both directions, or the destination MACs would stay unknown to the device.
         let learning = self.streams.iter().flat_map(|stream| {
             let forward = stream.for_learning(LEARNING_RATE);
@@ -293,7 +293,7 @@ impl Session {
     }
 
     /// Resolves the MACs of the remote ends of all tunnels.
-    fn resolve(&mut self, within: Duration) -> Result<(), SessionError> {
+    fn resolve(&mut self, within: Duration, stop: &AtomicBool) -> Result<(), SessionError> {
         let ends = self.streams.iter().flat_map(|stream| {
             [(stream.from, stream.sends.tunnel()), (stream.to, stream.arrives.tunnel())]
         });
@@ -303,7 +303,7 @@ impl Session {
         if tunnels.is_empty() {
             return Ok(());
         }
-        let macs = self.cores.resolve(self.links.eal(), &tunnels, within)?;
+        let macs = self.cores.resolve(self.links.eal(), &tunnels, within, stop)?;
         for ((port, tunnel), peer) in tunnels.iter().zip(macs) {
             let peer = peer.ok_or_else(|| SessionError::Neighbor {
                 interface: self.links.name(*port),
