@@ -12,11 +12,11 @@ use crate::mac::prefetch;
 /// A frame is remembered for the rest of its period and for the next one.
 const PERIODS_PER_SECOND: u64 = 10;
 /// The bytes at the start of a frame that are compared. They hold the IP identification and the transport checksum.
-const HEAD: usize = 96;
-/// The bytes at the end that are compared, where traffic generators number their frames.
-const TAIL: usize = 24;
+const HEAD: usize = 3 * PART;
+/// The bytes of one vector. So many are also compared at the end, where traffic generators number their frames.
+const PART: usize = 32;
 /// Arbitrary words, one for each word that is compared.
-const KEYS: [u64; (HEAD + TAIL) / 8 + 1] = {
+const KEYS: [u64; (HEAD + PART) / 8] = {
     let (mut keys, mut index) = ([0x9e37_79b9_7f4a_7c15_u64; _], 1);
     while index < keys.len() {
         keys[index] = keys[index - 1].wrapping_mul(keys[0]).rotate_left(29);
@@ -48,27 +48,23 @@ pub(crate) fn period(now: u64, ticks_per_second: u64) -> u16 {
 pub(crate) struct Arrival(u64);
 
 impl Arrival {
-    /// Returns `None` for a frame that is not padded to the minimum length, as decapsulated ones are.
-    #[inline]
+    /// The frame must be padded to the minimum length, as decapsulated ones are.
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
     pub(crate) fn of(fid: Fid, frame: &[u8], Path(path): Path) -> Option<Self> {
+        let last = frame.len().checked_sub(PART)?;
         // The parts overlap in a short frame, so that nothing branches on the length.
-        let head = frame.get(..frame.len().min(HEAD))?;
-        let (first, second) =
-            head.first_chunk::<{ HEAD / 2 }>().zip(head.last_chunk::<{ HEAD / 2 }>())?;
-        let tail = frame.last_chunk::<TAIL>()?;
-        let mut words = KEYS;
-        let (of_first, rest) = words.split_at_mut(HEAD / 16);
-        let (of_second, of_tail) = rest.split_at_mut(HEAD / 16);
-        let xor = |keys: &mut [u64], bytes: &[u8]| {
-            keys.iter_mut()
-                .zip(bytes.as_chunks().0)
-                .for_each(|(key, word)| *key ^= u64::from_le_bytes(*word));
-        };
-        xor(of_first, first);
-        xor(of_second, second);
-        xor(of_tail, tail);
-        // The products do not wait for each other.
-        let sum = words.as_chunks().0.iter().fold(0, |sum, [one, other]| sum ^ mix(*one, *other));
+        let starts = [0, last.min(PART), last.min(HEAD - PART), last];
+        let mut sums = [0_u64; PART / 8];
+        for (start, keys) in starts.into_iter().zip(KEYS.as_chunks::<{ PART / 8 }>().0) {
+            let words = frame.get(start..)?.first_chunk::<PART>()?.as_chunks().0;
+            for ((sum, word), key) in sums.iter_mut().zip(words).zip(keys) {
+                // As in the NH hash of RFC 4418: one multiplication for each vector.
+                let word = u64::from_le_bytes(*word).wrapping_add(*key);
+                *sum = sum.wrapping_add((word & 0xffff_ffff) * (word >> 32));
+            }
+        }
+        let sum = sums.into_iter().fold(0, u64::wrapping_add);
         let hash = mix(sum ^ (u64::from(fid.0) << 32 | frame.len() as u64), KEYS[0]);
         Some(Self(hash & !0xffff | u64::from(path)))
     }
@@ -133,7 +129,7 @@ mod tests {
         };
         for len in [60, 61, 96, 97, 1514] {
             assert!(is_new(1, &vec![0; len]) && is_new(2, &vec![0; len]));
-            for bit in (0..8 * len).filter(|bit| bit / 8 < HEAD || bit / 8 >= len - TAIL) {
+            for bit in (0..8 * len).filter(|bit| bit / 8 < HEAD || bit / 8 >= len - PART) {
                 let mut frame = vec![0; len];
                 frame[bit / 8] = 1 << (bit % 8);
                 assert!(is_new(1, &frame), "bit {bit} of {len} bytes");

@@ -3,7 +3,7 @@
 
 use std::arch::asm;
 use std::arch::x86_64::{
-    __m256i, _MM_HINT_T1, _mm_add_epi32, _mm_cvtsi128_si32, _mm_prefetch, _mm_shuffle_epi32,
+    __m256i, _MM_HINT_T0, _mm_add_epi32, _mm_cvtsi128_si32, _mm_prefetch, _mm_shuffle_epi32,
     _mm256_add_epi32, _mm256_castsi256_si128, _mm256_extracti128_si256, _mm256_loadu_si256,
     _mm256_madd_epi16, _mm256_set1_epi16, _mm256_shuffle_epi8, _mm256_xor_si256,
 };
@@ -95,7 +95,7 @@ pub(super) fn prefetch(bytes: &[u8]) {
     let mut at = 0;
     while at < bytes.len() {
         // SAFETY: a prefetch is a hint that neither faults nor changes memory. SSE is part of x86_64.
-        unsafe { _mm_prefetch::<_MM_HINT_T1>(bytes.as_ptr().wrapping_add(at).cast()) }
+        unsafe { _mm_prefetch::<_MM_HINT_T0>(bytes.as_ptr().wrapping_add(at).cast()) }
         at += CACHE_LINE;
     }
 }

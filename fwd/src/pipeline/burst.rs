@@ -109,7 +109,7 @@ impl<I: Io> Burst for BurstJob<'_, I> {
                 egress.release_ahead_of(io, image, scratch, count, now);
             }
             if tunnelled != Lanes::NONE {
-                known = known - mlag::merge_copies(image, frames, scratch, tunnelled, now);
+                known = known - mlag::merge_copies(kernel, image, frames, scratch, tunnelled, now);
             }
             if refused | policed.limited != Lanes::NONE {
                 counted = egress.count_storm_drops(frames, scratch, refused, &ingress);

@@ -12,6 +12,7 @@ use super::scratch::{Action, Scratch};
 use crate::duplicates::{self, Arrival, Path};
 use crate::frame::{BURST, Frame};
 use crate::image::{ClassEntry, Image};
+use crate::mac::Kernel;
 
 /// Returns the path of a unicast frame that a VTEP may have flooded.
 #[inline]
@@ -49,7 +50,8 @@ pub(super) fn select(scratch: &Scratch, count: usize) -> Lanes {
 
 /// Redirects frames to the DF, and drops second copies. Returns the frames whose action has changed.
 #[inline(never)]
-pub(super) fn merge_copies<F: Frame>(
+pub(super) fn merge_copies<K: Kernel, F: Frame>(
+    kernel: K,
     image: &Image,
     frames: &[F],
     scratch: &mut Scratch,
@@ -78,14 +80,24 @@ pub(super) fn merge_copies<F: Frame>(
     });
     // The filter is larger than the first caches, so all slots are prefetched before any is updated.
     let mut arrivals = [Arrival::default(); BURST];
-    let entering = entering.retain(|index| {
-        let fid = scratch.class(index).entry().word.fid();
-        let arrival = frames.get(index).and_then(|one| Arrival::of(fid, one.bytes(), paths[index]));
-        let Some(arrival) = arrival else { return false };
-        filter.prefetch(arrival);
-        arrivals[index] = arrival;
-        true
-    });
+    let entering = kernel.outlined(
+        #[inline(always)]
+        || {
+            entering.retain(
+                #[inline(always)]
+                |index| {
+                    let fid = scratch.class(index).entry().word.fid();
+                    let Some(frame) = frames.get(index) else { return false };
+                    let Some(arrival) = Arrival::of(fid, frame.bytes(), paths[index]) else {
+                        return false;
+                    };
+                    filter.prefetch(arrival);
+                    arrivals[index] = arrival;
+                    true
+                },
+            )
+        },
+    );
     let period = duplicates::period(now, image.ticks_per_second);
     let copies = entering - entering.retain(|index| !filter.is_copy(arrivals[index], period));
     for index in copies.indices() {
