@@ -20,6 +20,8 @@ const POOL_REGION: u16 = 1;
 const REFILL: u16 = 32;
 /// Number of sent buffers that may be outstanding before the server's position is read.
 const RECLAIM: u16 = 128;
+/// Number of buffers that a call may free beyond those that it sends.
+const CATCH_UP: usize = 8;
 
 #[derive(Debug)]
 pub(super) struct ZeroCopy {
@@ -159,10 +161,13 @@ impl ZeroCopy {
         prefetch_to_write(self.cursor.ring.head().as_ptr().cast());
         // Prefetching the descriptors a burst earlier gains nothing.
         self.cursor.prefetch(at_most(self.cursor.known(slots), frames.len()));
-        if self.cursor.next.get().wrapping_sub(self.oldest.get()) >= RECLAIM.min(slots / 2) {
+        if self.cursor.next.get().wrapping_sub(self.cursor.theirs.get()) >= RECLAIM.min(slots / 2) {
             self.cursor.load_peer_position(stats);
-            self.reclaim(self.cursor.theirs.get());
         }
+        // Free at least the slots that this call can reuse. A whole ring at once would overflow the pool's cache, and
+        // the next frames would get cold buffers.
+        let done = self.cursor.theirs.get().wrapping_sub(self.oldest.get());
+        self.reclaim(self.oldest.get().wrapping_add(at_most(done, frames.len() + CATCH_UP)));
         let mut taken = 0;
         while taken < frames.len() && self.cursor.known(slots) > 0 {
             // SAFETY: the caller gives up these buffers, and none from `taken` on has been used yet.
