@@ -385,7 +385,9 @@ impl Plan {
             Class::Process => vec![self.any(&KINDS[..7], start, random)],
             Class::Link => vec![self.any(&[Trunk, Dark, Blackhole], start, random)],
             Class::UnderlayReturns => {
-                vec![temporary(random.pick(&[Dark, Blackhole]), one, 0, within(random, 600, 1500))]
+                // Some faults outlast the new forwarder's late round, which announces the VMs too.
+                let lasts = within(random, 600, 1500) * random.pick(&[1, 12]);
+                vec![temporary(random.pick(&[Dark, Blackhole]), one, 0, lasts)]
             }
             Class::Drills => {
                 let before = random.pick(&[Drill, Drill, Drain, Stop]);
