@@ -252,7 +252,7 @@ impl View<'_> {
             notes.push(format!("{} is catching up", member.name));
         }
         let cut_off = self.lost_tunnels(members);
-        notes.extend(cut_off.iter().map(|name| format!("every tunnel of {name} is down")));
+        notes.extend(cut_off.iter().map(|name| format!("every tunnel of {name} with BFD is down")));
         let is_anyone_missing = members.iter().any(|member| !member.reachable);
         let has_failed = self.coverage.worst().is_some_and(VlanState::has_failed);
         let covered = [

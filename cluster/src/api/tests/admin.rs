@@ -103,7 +103,7 @@ async fn member_errors_are_listed_and_lost_tunnels_degrade_health() {
     let seen = served.cluster.clone().get_cluster(v1::GetClusterRequest {}).await.unwrap();
     let seen = seen.into_inner();
     assert_eq!(seen.health(), Health::Degraded);
-    assert_eq!(seen.notes[0], "every tunnel of gw-b is down");
+    assert_eq!(seen.notes[0], "every tunnel of gw-b with BFD is down");
 }
 
 #[tokio::test]
