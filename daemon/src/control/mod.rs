@@ -294,7 +294,8 @@ impl Control {
         let now = self.shared.now();
         self.follow_punts(now);
         self.follow_transit(now);
-        self.punts.take_samples(now, &self.compiler, &mut self.protection);
+        let on_standby = self.punts.take_samples(now, &self.compiler, &mut self.protection);
+        self.trunk_probes.handle_samples(now, &on_standby);
         self.follow_protection(now);
         self.follow_leases();
         self.follow_trunk_probes(now);

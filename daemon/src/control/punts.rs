@@ -120,24 +120,26 @@ impl Punts {
         }
     }
 
-    /// Stores samples of dropped frames for the API.
+    /// Stores samples of dropped frames for the API. Returns those of standby trunks.
     pub(super) fn take_samples(
         &mut self,
         now: Duration,
         compiler: &Compiler,
         protection: &mut PortProtection,
-    ) {
+    ) -> Vec<DropSample> {
         if self.samples.iter().all(Consumer::is_empty) {
-            return;
+            return Vec::new();
         }
         let ticks = rte_rs::ticks();
-        let mut on_access = Vec::new();
+        let (mut on_access, mut on_standby) = (Vec::new(), Vec::new());
         let mut observed = self.shared.observed.lock();
         for samples in &mut self.samples {
             for _ in 0..BATCH {
                 let Ok(sample) = samples.pop() else { break };
                 if sample.reason == DropReason::BpduOnAccess {
                     on_access.push((sample.port, sample.head.clone()));
+                } else if sample.reason == DropReason::TrunkStandby {
+                    on_standby.push(sample.clone());
                 }
                 let age =
                     ticks_as_time(ticks.saturating_sub(sample.ticks), compiler.ticks_per_second);
@@ -151,6 +153,7 @@ impl Punts {
                 protection.guard_access(now, &port, &head);
             }
         }
+        on_standby
     }
 }
 

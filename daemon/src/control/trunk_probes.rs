@@ -13,6 +13,7 @@ use bridge_model::types::{IndividualMac, Name, VlanId};
 use failover::claims::{Claim, Received};
 use failover::gateway::{self, Host};
 use failover::probing::{Action, Counters, Event, Probe, Prober, Sighting, Withdrawn};
+use fwd::DropSample;
 use fwd::counters::PortSnapshot;
 use wire::ethernet::Header;
 use wire::probe::Envelope;
@@ -46,8 +47,6 @@ pub(super) struct TrunkProbes {
     key: ClusterKey,
     /// Whether `key` is the cluster key. Until it is, only this host's trunks can verify each other's probes.
     is_key_shared: bool,
-    /// Time at which drop samples were last requested.
-    sampled: Duration,
     /// Receive counts of each trunk's suspect VLANs in the previous round.
     received: BTreeMap<Name, BTreeMap<VlanId, u64>>,
     /// The claims that have arrived since the last tick, each with its trunk and VLAN.
@@ -59,15 +58,13 @@ impl TrunkProbes {
     pub(super) fn new(shared: Arc<Shared>, run: u64, secret: [u8; 32]) -> Self {
         let site = shared.site();
         let prober = Prober::new(site.view.host.clone(), run);
-        let (sampled, received) = (Duration::ZERO, BTreeMap::new());
         let key = ClusterKey::new(secret);
         let mut probes = Self {
             shared,
             prober,
             key,
             is_key_shared: false,
-            sampled,
-            received,
+            received: BTreeMap::new(),
             claims: Vec::new(),
         };
         probes.configure(Duration::ZERO, Host { topology: &site.topology, view: &site.view });
@@ -128,36 +125,45 @@ impl TrunkProbes {
                 self.prober.handle(now, Event::Report(report));
             }
         }
-        self.sample(now);
         if !self.prober.is_due(now) {
             return None;
         }
         let site = self.shared.site();
         self.watch_suspect_vlans(now, &site);
+        self.request_vlan_samples();
         let counters = self.counters(&site);
         let readings = keeper.with_gateway(|gateway| self.prober.readings(gateway, counters));
         Some(self.prober.handle(now, Event::Round(&readings)))
     }
 
-    /// For each trunk that the prober suspects of a fault, inspects the last frame dropped as `trunk_standby` and
-    /// requests the next sample.
-    fn sample(&mut self, now: Duration) {
-        let since = std::mem::replace(&mut self.sampled, now);
+    /// For each trunk that the prober suspects of a fault, inspects the frames that it has dropped as `trunk_standby`,
+    /// and requests the next.
+    pub(super) fn handle_samples(&mut self, now: Duration, samples: &[DropSample]) {
         let in_doubt = self.prober.trunks().filter(|trunk| self.prober.is_in_doubt(trunk));
         let in_doubt: Vec<Name> = in_doubt.cloned().collect();
         for name in in_doubt {
             let site = self.shared.site();
             let Some(slot) = slot_of(&site, &name) else { continue };
-            let observed = self.shared.observed.lock();
-            let sample = observed.samples.get(slot, DropReason::TrunkStandby);
-            let sample = sample.filter(|(time, _)| *time >= since);
-            let header = sample.and_then(|(_, sample)| Header::parse(&sample.head).ok());
-            drop(observed);
-            if let Some(sighting) = header.and_then(|header| self.sighting(&site, &name, &header)) {
-                self.prober.handle(now, Event::Frame(&name, sighting));
+            for sample in samples.iter().filter(|sample| sample.port == slot) {
+                if let Ok(header) = Header::parse(&sample.head)
+                    && let Some(sighting) = self.sighting(&site, &name, &header)
+                {
+                    self.prober.handle(now, Event::Frame(&name, sighting));
+                }
             }
             for worker in &self.shared.workers {
                 worker.counters.arm(slot, DropReason::TrunkStandby);
+            }
+        }
+    }
+
+    /// Requests a sample in each doubted VLAN, so that busy VLANs do not hide a quiet one.
+    fn request_vlan_samples(&self) {
+        for vid in self.prober.doubted_vlans().iter() {
+            for worker in &self.shared.workers {
+                worker.counters.arm_vid(Some(vid));
+                // It may be a native VLAN.
+                worker.counters.arm_vid(None);
             }
         }
     }

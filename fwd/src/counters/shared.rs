@@ -95,6 +95,8 @@ pub struct WorkerCounters {
     /// Per port slot, a mask with one bit per drop reason. A set bit requests a sample of the next frame dropped for
     /// that reason.
     pub(super) armed: Box<[AtomicU64]>,
+    /// One bit per outer VID, which requests a sample of the next frame that any trunk drops as `trunk_standby`.
+    pub(super) armed_vids: Box<[AtomicU64]>,
 }
 
 const _: () = assert!(DropReason::COUNT <= 64, "the reasons must fit the sampling mask");
@@ -127,6 +129,7 @@ impl WorkerCounters {
             vids: (0..vids).map(|_| VidBlock::default()).collect(),
             storms: (0..vids).map(|_| StormBlock::default()).collect(),
             unknown: (0..vids).map(|_| Counter::default()).collect(),
+            armed_vids: (0..VIDS / 64).map(|_| AtomicU64::new(0)).collect(),
             armed: (0..ports).map(|_| AtomicU64::new(u64::MAX)).collect(),
         }
     }
@@ -200,6 +203,14 @@ impl WorkerCounters {
     pub fn arm(&self, slot: PortSlot, reason: DropReason) {
         if let Some(mask) = self.armed.get(slot.index()) {
             mask.fetch_or(1 << reason.index(), Ordering::Relaxed);
+        }
+    }
+
+    /// Requests a sample of the next frame with this outer VID, or without one, that is dropped as `trunk_standby`.
+    pub fn arm_vid(&self, vid: Option<VlanId>) {
+        let vid = vid.map_or(0, VlanId::get);
+        if let Some(mask) = self.armed_vids.get(usize::from(vid / 64)) {
+            mask.fetch_or(1 << (vid % 64), Ordering::Relaxed);
         }
     }
 

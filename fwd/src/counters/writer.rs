@@ -1,7 +1,7 @@
 //! The worker's side of the counters.
 
 use std::sync::Arc;
-use std::sync::atomic::{Ordering, fence};
+use std::sync::atomic::{AtomicU64, Ordering, fence};
 
 use bridge_model::catalog::reason::{DropReason, PuntReason};
 
@@ -78,6 +78,15 @@ pub struct CounterWriter {
     shared: Arc<WorkerCounters>,
 }
 
+/// Clears a bit, and returns whether it was set. Only then does it need a locked instruction.
+#[inline]
+fn take_bit(mask: Option<&AtomicU64>, bit: u64) -> bool {
+    mask.is_some_and(|mask| {
+        mask.load(Ordering::Relaxed) & bit != 0
+            && mask.fetch_and(!bit, Ordering::Relaxed) & bit != 0
+    })
+}
+
 impl CounterWriter {
     #[inline]
     fn port(&mut self, slot: PortSlot) -> &mut Pending {
@@ -142,14 +151,13 @@ impl CounterWriter {
     #[inline]
     pub(crate) fn count_drop(&mut self, slot: PortSlot, reason: DropReason) -> bool {
         self.count_drops_unsampled(slot, reason, 1);
-        let bit = 1 << reason.index();
-        match self.shared.armed.get(slot.index()) {
-            Some(mask) if mask.load(Ordering::Relaxed) & bit != 0 => {
-                mask.fetch_and(!bit, Ordering::Relaxed);
-                true
-            }
-            _ => false,
-        }
+        take_bit(self.shared.armed.get(slot.index()), 1 << reason.index())
+    }
+
+    /// Returns whether the control plane wants a sample of a standby trunk's frame with this outer VID.
+    #[inline]
+    pub(crate) fn disarm_vid(&self, vid: u16) -> bool {
+        take_bit(self.shared.armed_vids.get(usize::from(vid / 64)), 1 << (vid % 64))
     }
 
     /// Counts dropped frames without sampling them.

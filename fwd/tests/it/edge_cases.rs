@@ -321,6 +321,23 @@ fn one_drop_per_reason_and_port_is_sampled_until_rearmed() {
 }
 
 #[test]
+fn standby_trunk_samples_a_requested_vid_once_behind_other_frames() {
+    let site = SITE
+        .replace(", transit: true", "")
+        .replace("bridges: [", "bridges: [{name: db}, ")
+        .replace("vlanLinks: [", "vlanLinks: [{gatewayBridge: g, vid: 20, bridge: db}, ");
+    let mut bench = bench_of(&site);
+    bench.learner.live().set_lease(T0, 0);
+    bench.counters.arm_vid(Some(vid(20)));
+    for vid in [10, 10, 20, 20] {
+        bench.frame(NOW, T0, &frame(BROADCAST, BOB, Some(vid)));
+    }
+    let samples = std::iter::from_fn(|| bench.samples.pop().ok());
+    let seen: Vec<_> = samples.map(|sample| (sample.reason, sample.head[15])).collect();
+    assert_eq!(seen, [10, 20].map(|vid| (DropReason::TrunkStandby, vid)));
+}
+
+#[test]
 fn frames_are_counted_for_their_port_and_vid() {
     let mut bench = bench();
     bench.frame(NOW, A2, &frame(BROADCAST, ANN, None));

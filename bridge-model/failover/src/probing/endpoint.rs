@@ -30,6 +30,8 @@ pub(super) struct Endpoint {
     /// Data or a signal has arrived since the endpoint got carrier.
     has_received: bool,
     withdrawal: Option<Withdrawal>,
+    /// The last fault that was found here, until something speaks against it. It outlasts the peer that showed it.
+    unrefuted: Option<Fault>,
     /// The VLANs that are withdrawn because the switch port lacks them.
     lacking: BTreeMap<VlanId, HoldDown>,
     back_off: BackOff,
@@ -56,6 +58,7 @@ impl Endpoint {
             overrun_at: None,
             has_received: false,
             withdrawal: None,
+            unrefuted: None,
             lacking: BTreeMap::new(),
             back_off: BackOff::default(),
         }
@@ -97,6 +100,11 @@ impl Endpoint {
     pub(super) fn suspect_vlans(&self) -> VlanSet {
         let suspect = self.paths.iter().flat_map(|path| path.vlans.suspect().iter());
         suspect.chain(self.lacking.keys().copied()).collect()
+    }
+
+    pub(super) fn doubted_vlans(&self) -> VlanSet {
+        let reports = self.paths.iter().filter_map(Path::report);
+        reports.fold(self.suspect_vlans(), |all, there| all.union(&there.vlans.unheard))
     }
 
     fn position(&self, peer: NameHash) -> Option<usize> {
@@ -180,6 +188,10 @@ impl Endpoint {
             Some(withdrawal) => self.review_withdrawal(now, readings, withdrawal),
             None => self.withdraw(now, readings),
         };
+        let has_finding = self.paths.iter().any(|path| path.finding() != Finding::Unknown);
+        let is_refuted = |fault| has_finding || intake.has_data && fault != Fault::Mute;
+        let found = self.faults().next().map(|(_, fault)| fault).filter(|_| !self.plan.has_tree);
+        self.unrefuted = found.or_else(|| self.unrefuted.filter(|fault| !is_refuted(*fault)));
         self.review_vlans(now, &readings.timing);
         repaired
     }

@@ -212,6 +212,11 @@ impl Prober {
         self.position(trunk).is_some_and(|at| self.endpoints[at].is_in_doubt())
     }
 
+    /// The VLANs in which an [`Event::Frame`] on some trunk could show which switch port lacks them.
+    pub fn doubted_vlans(&self) -> VlanSet {
+        self.endpoints.iter().fold(VlanSet::default(), |all, one| all.union(&one.doubted_vlans()))
+    }
+
     /// The VLANs of this trunk in which any frame is evidence.
     pub fn suspect_vlans(&self, trunk: &Name) -> VlanSet {
         self.position(trunk).map(|at| self.endpoints[at].suspect_vlans()).unwrap_or_default()

@@ -292,6 +292,22 @@ fn r8_the_last_trunk_is_never_withdrawn() {
 }
 
 #[test]
+fn r8_dead_trunk_stays_doubtful_without_its_peer_until_a_frame_arrives() {
+    let is_doubtful =
+        |bench: &Bench| bench.probers[0].continuity().values().any(|one| !one.doubtful.is_empty());
+    let mut bench = Bench::settled(&[0, 1], Some(frames(true)));
+    bench.ports[0].fault = Some(Fault::Dead);
+    bench.run(SECOND);
+    bench.stalled = Some(1);
+    bench.run(10 * SECOND);
+    assert!(is_doubtful(&bench));
+
+    bench.ports[0].fault = None;
+    bench.run(2);
+    assert!(!is_doubtful(&bench));
+}
+
+#[test]
 fn r8_trunk_with_an_unshared_vlan_withdraws_only_the_shared_ones() {
     let narrow = |text: String| text.replace("interface: p1", "interface: p1, allowed: [1]");
     let mut bench = Bench { traffic: Some(frames(true)), ..Bench::edited(&[0, 1], 2, narrow) };

@@ -38,7 +38,10 @@ impl<F: Frame> Egress<F> {
         origin: Origin,
     ) {
         self.taps.capture(Event::Dropped(reason), frame, origin);
-        if self.counters.count_drop(origin.port, reason) {
+        if self.counters.count_drop(origin.port, reason)
+            || reason == DropReason::TrunkStandby
+                && self.counters.disarm_vid(outer_vid(frame.bytes()))
+        {
             sample(&mut self.counters, &mut self.samples, frame, reason, origin);
         }
     }
@@ -199,6 +202,12 @@ impl<F: Frame> Egress<F> {
     pub(in crate::pipeline) fn is_empty(&self) -> bool {
         self.pending.is_empty() && self.discard.is_empty() && self.backlog.is_empty()
     }
+}
+
+/// Returns 0 for a frame without a tag.
+fn outer_vid(frame: &[u8]) -> u16 {
+    let Ok(Header { outer: Some(tag), .. }) = Header::parse(frame) else { return 0 };
+    tag.vid_raw()
 }
 
 #[cold]

@@ -24,6 +24,7 @@ impl Endpoint {
         let doubtful = self.on_any_path(|path| match self.path_problem(path) {
             Some(Problem::VlansLost { vids, .. }) => vids,
             Some(_) => path.peer.shared.clone(),
+            None if self.unrefuted.is_some() => path.peer.shared.clone(),
             None => VlanSet::default(),
         });
         found.doubtful = doubtful.intersection(&rest).difference(&found.passing);
