@@ -53,8 +53,8 @@ mod writer;
 
 pub use age::{AgeClock, AgeEpoch, AgeTable, Clock};
 pub(crate) use batch::{Candidate, FreshEntry, HomeBucket, KeyHasher};
-#[cfg(all(target_arch = "x86_64", not(loom), not(miri)))]
 pub(crate) use kernel::prefetch;
+#[cfg(all(target_arch = "x86_64", not(loom), not(miri)))]
 pub use kernel::{Avx2, Avx512};
 pub use kernel::{Burst, Isa, Kernel, Scalar};
 pub use permute::Seed;
