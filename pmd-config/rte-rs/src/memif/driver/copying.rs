@@ -24,7 +24,7 @@ pub(super) struct Copying {
     /// For a client, the buffer of slot 0; the buffers of the other slots follow it. `None` for a server.
     first: Option<Descriptor>,
     pool: Mempool,
-    /// What the frames received last have needed.
+    /// The second cache line that the last burst needed.
     other_line: OtherLine,
 }
 

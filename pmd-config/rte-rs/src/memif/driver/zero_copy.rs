@@ -32,7 +32,7 @@ pub(super) struct ZeroCopy {
     oldest: Position,
     pool: Mempool,
     file: PoolFile,
-    /// What the receiver asked for in its last look-ahead.
+    /// The cache line that the receiver asked for in its last look-ahead.
     other_line: OtherLine,
 }
 
