@@ -239,8 +239,14 @@ impl<'a> Segment<'a> {
         let carries = |host: NodeId, test: fn(&Contender<'a>) -> bool| {
             self.carriers(vid).any(|one| one.candidate.host == host && test(one))
         };
+        // A draining DF stays until its successor is the backup: only a backup has the copies to replay.
+        let awaits_backup = |host: &NodeId| {
+            carries(*host, |one| one.works && !one.is_detached)
+                && !old_holders().any(|holder| carries(holder, |one| one.is_eligible))
+        };
         let designated = old_holders()
             .find(|host| carries(*host, Contender::stays))
+            .or_else(|| old_holders().next().filter(awaits_backup))
             .or_else(|| self.elect(vid, None))
             .or_else(|| old_holders().find(|host| carries(*host, |one| one.works)))
             .or_else(|| old_holders().find(|host| carries(*host, |_| true)))?;

@@ -483,6 +483,25 @@ trunks:
     }
 
     #[test]
+    fn draining_forwarder_hands_over_only_to_its_backup() {
+        let mut state = Replicated { topology: linked(), ..state(&TRIO) };
+        let mut step = |generation, member, change: fn(&mut PeerView)| {
+            let mut seen = overview(3, generation);
+            change(seen.view.get_mut(&NodeId(member)).unwrap());
+            let next = next_assignment(&state, &seen).unwrap();
+            grant(&mut state, next.clone());
+            let ids = |line: DfPair| (line.designated.0, line.backup.map(|backup| backup.0));
+            lines(&next).into_iter().map(ids).collect::<Vec<_>>()
+        };
+        step(0, 1, |_| ());
+        step(1, 1, |_| ());
+        assert_eq!(step(2, 1, |own| own.flags.draining = true), [(2, None)]);
+
+        assert_eq!(step(3, 2, |own| own.flags.draining = true), [(2, Some(1))]);
+        assert_eq!(step(4, 2, |own| own.flags.draining = true), [(1, None)]);
+    }
+
+    #[test]
     fn detached_gateway_keeps_its_vlans_until_a_takeover_is_needed_and_possible() {
         let mut state = Replicated { topology: linked(), ..state(&TRIO) };
         for generation in [0, 1] {

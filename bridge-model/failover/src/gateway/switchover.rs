@@ -235,13 +235,17 @@ impl Gateway {
         // A sibling that has just started becomes the backup as soon as it is steady.
         let mut siblings = self.claims.of_siblings(now);
         let has_sibling = siblings.any(|one| !one.flags.is_leaving && !one.flags.has_resigned);
-        self.bases().any(|basis| {
-            let (Basis::Lease((_, group)) | Basis::FirstAssignment((_, group))) = basis else {
-                return false;
-            };
-            let line = assignments.vlan_groups().get(group.index()).map(|group| group.pair);
-            line.is_some_and(|line| (line.backup.is_some() || has_sibling) && !line.is_alone())
-                && self.is_open(now, assignments.generation(), group)
-        })
+        let is_leased = |basis| {
+            matches!(basis, Basis::Lease(lease) | Basis::FirstAssignment(lease)
+                if self.is_open(now, lease.0, lease.1))
+        };
+        // The tables may still be those of the assignment before, whose groups have other IDs.
+        let can_move = |(id, VlanGroup { pair, .. }): (VlanGroupId, &VlanGroup)| {
+            let is_here = Some(pair.designated) == self.me()
+                || self.is_open(now, assignments.generation(), id);
+            is_here && (pair.backup.is_some() || has_sibling) && !pair.is_alone()
+        };
+        self.bases().any(is_leased)
+            && (0..=u16::MAX).map(VlanGroupId).zip(assignments.vlan_groups()).any(can_move)
     }
 }

@@ -161,3 +161,18 @@ fn stop_waits_for_a_sibling_that_is_not_yet_the_backup() {
         assert_eq!(matches!(actions.last(), Some(Action::Exit { .. })), is_drained);
     }
 }
+
+#[test]
+fn stop_outlasts_an_assignment_that_leaves_the_vlan_here() {
+    let mut bench = Bench::leased();
+    bench.publish();
+    let exits = |bench: &mut Bench| {
+        matches!(bench.gateway.handle(NOW, Event::Stop).last(), Some(Action::Exit { .. }))
+    };
+
+    bench.commit(paired(8), Some(paired(7)));
+    assert!(!exits(&mut bench));
+
+    bench.commit(assignment(9, [(10, unbacked(THERE))]), Some(paired(8)));
+    assert!(exits(&mut bench));
+}
