@@ -15,6 +15,7 @@ use crate::Failure;
 
 #[derive(Debug, Args)]
 #[command(args_override_self = true)]
+#[expect(clippy::struct_excessive_bools, reason = "flags of the command line")]
 pub(crate) struct All {
     /// Only these rows, such as P1,P7.
     #[arg(long, value_delimiter = ',', value_parser = row)]
@@ -25,6 +26,9 @@ pub(crate) struct All {
     /// How many turns each device gets; by default 5, with --quick 2.
     #[arg(long, value_parser = super::rounds)]
     rounds: Option<NonZeroUsize>,
+    /// Send without a pause instead of timing prefilled rings. The generator may then be the limit.
+    #[arg(long, conflicts_with = "update")]
+    continuous: bool,
     /// Keep the figures that the folder has, and replace those that are measured again.
     #[arg(long)]
     update: bool,
@@ -78,6 +82,7 @@ impl All {
             rows: self.rows.clone(),
             cases: self.cases.clone(),
             rounds: self.rounds,
+            is_continuous: self.continuous,
             is_update: self.update,
             devices: self.devices.clone(),
             peers: self.peer.clone(),

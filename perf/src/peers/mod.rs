@@ -30,9 +30,9 @@ pub const METHOD: &str = "Two processes joined by two memif links, no network ca
     on the other, and the devices take turns. Unless a row names other traffic, frames of 64 octets go both ways at once, \
     between a trunk and an access port (1 VLAN) or two trunks (100 VLANs), stations in random order. The generator is the \
     memif server, so devices may use zero copy; the Linux bridge is reached by veth. Every frame that comes back is \
-    verified. Over memif, a rate is the speed at which a device empties rings that were filled beforehand, and turns last \
-    50 ms; otherwise it is the median of whole intervals of 100 ms. testpmd in io mode looks at no frame: it is what DPDK's \
-    driver costs. Ratios are between measurements of one round.";
+    verified. Over memif and without --continuous, a rate is the speed at which a device empties rings that were filled \
+    beforehand, and turns last 50 ms; otherwise it is the median of whole intervals of 100 ms. testpmd in io mode looks at \
+    no frame: it is what DPDK's driver costs. Ratios are between measurements of one round.";
 
 /// Errors of the peer comparison.
 #[derive(Debug, thiserror::Error)]

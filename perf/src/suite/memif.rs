@@ -27,7 +27,7 @@ pub(super) fn trial(context: &Context<'_>, seconds: f64) -> Result<Trial, RowErr
         device_cpu,
         seconds,
         passes: 1,
-        is_continuous: false,
+        is_continuous: context.plan.is_continuous,
     })
 }
 

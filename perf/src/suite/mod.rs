@@ -41,6 +41,8 @@ pub struct Plan {
     pub cases: Vec<String>,
     /// Number of paired rounds of the rows with whole daemons, instead of the number that goes with `size`.
     pub rounds: Option<NonZeroUsize>,
+    /// Whether memif devices get a continuous stream instead of prefilled rings.
+    pub is_continuous: bool,
     /// Whether the folder's earlier figures are kept, except for those that are measured again.
     pub is_update: bool,
     /// The built-in devices to measure; empty means all.

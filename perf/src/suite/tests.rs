@@ -11,6 +11,7 @@ fn plan(rows: &[&str]) -> Plan {
         rows,
         cases: Vec::new(),
         rounds: None,
+        is_continuous: false,
         is_update: false,
         devices: Vec::new(),
         peers: Vec::new(),
