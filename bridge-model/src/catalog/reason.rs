@@ -142,13 +142,13 @@ drop_reasons! {
         "Usually nothing. A high rate means that the link flaps.";
     StormBroadcast = "storm_broadcast", Admission, Attack,
         "The broadcast rate of the port, or of the VLAN on it, exceeds its storm control limit.",
-        "Look for a loop or a broken sender behind the port; raise `stormControl.broadcast` if the rate is legitimate.";
+        "Look for a loop or a broken sender behind the port; raise `stormControl.broadcast` if the rate is legitimate. A trunk's VLANs share that limit, so all lose frames: set a lower `stormControl.perVlan` to spare the others.";
     StormMulticast = "storm_multicast", Admission, Attack,
         "The multicast rate of the port, or of the VLAN on it, exceeds its storm control limit.",
-        "Look for a loop or a broken sender behind the port; raise `stormControl.multicast` if the rate is legitimate.";
+        "Look for a loop or a broken sender behind the port; raise `stormControl.multicast` if the rate is legitimate. A trunk's VLANs share that limit, so all lose frames: set a lower `stormControl.perVlan` to spare the others.";
     StormUnknown = "storm_unknown", Forward, Attack,
         "The rate of frames to unknown destinations exceeds the storm control limit of the port, or of the VLAN on it.",
-        "Look for a sender that scans addresses or for destinations that never answer; raise `stormControl.unknownUnicast` if the rate is legitimate.";
+        "Look for a sender that scans addresses or for destinations that never answer; raise `stormControl.unknownUnicast` if the rate is legitimate. A trunk's VLANs share that limit, so all lose frames: set a lower `stormControl.perVlan` to spare the others.";
     RateLimitIngress = "rate_limit_ingress", Admission, Expected,
         "The access port, or a VLAN on the trunk, sends more than the `rateLimit` of that port or VLAN link allows.",
         "Nothing if the limit is meant to hold: TCP finds it by losing frames. Otherwise raise `rateLimit.ingress`; on a trunk, the sample names the VLAN.";
@@ -241,7 +241,7 @@ drop_reasons! {
         "Find the source of the flooding (`sluice top`), and limit it with `stormControl`. If interfaces were added since the start, restart sluiced, which sizes the buffers for them; `memory` in the node file adds none.";
     FloodShed = "flood_shed", Forward, Capacity,
         "The worker had no time to copy the frame to all ports and peers of its bridge, because known unicast and the floods of other VLANs have their share first.",
-        "Find the source of the flooding in the sample, and limit it with `stormControl`. If it is legitimate, add workers, or give the bridge a `floodGroup` for its external VTEPs.";
+        "Find the source of the flooding in the sample, and limit it with `stormControl`, on a trunk with `stormControl.perVlan`. If it is legitimate, add workers, or give the bridge a `floodGroup` for its external VTEPs.";
     StormEgress = "storm_egress", Transmit, Attack,
         "The BUM traffic that leaves the port, or a VLAN on it, exceeds its storm control limit.",
         "Look for a loop or a broken sender on the other side: the sample names where the frame came in. Raise the limit in `stormControl` of the port if the rate is legitimate.";
@@ -253,7 +253,7 @@ drop_reasons! {
         "Raise the MTU of the egress device, or lower it at the sender.";
     TxFull = "tx_full", Transmit, Capacity,
         "The transmit ring of the egress device, or the hand-over ring to its worker, was full.",
-        "The egress link, its peer or its worker is slower than the traffic: see `sluice ports`.";
+        "The egress link, its peer or its worker is slower than the traffic, which includes a flood's copies for each peer: see `sluice ports --interfaces`.";
     TxLinkDown = "tx_link_down", Transmit, Expected,
         "The egress device has no carrier.",
         "See `sluice ports`: plug in the cable or start the peer.";

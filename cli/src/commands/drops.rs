@@ -227,8 +227,16 @@ fn unknown_vlans(vlans: &[UnknownVlan], most: usize, text: &mut String) {
 fn equation(line: AccountingLine, colour: Colour) -> String {
     let tone = if line.difference == 0 { Tone::Good } else { Tone::Bad };
     let bug = if line.difference == 0 { "" } else { "   this is a bug: please report it" };
+    // The daemon's difference allows for the frames in flood backlogs and between workers.
+    let sum = |terms: [u64; 3]| terms.into_iter().map(i128::from).sum::<i128>();
+    let waiting = sum([line.received, line.originated, line.copied])
+        - sum([line.sent, line.consumed, line.dropped])
+        - i128::from(line.difference);
+    let waiting = u64::try_from(waiting).ok().filter(|frames| *frames > 0);
+    let waiting =
+        waiting.map(|frames| format!(" + waiting {}", grouped(frames))).unwrap_or_default();
     format!(
-        "received {} + originated {} (+ {} copies) = sent {} + consumed {} + dropped {}   {}{bug}",
+        "received {} + originated {} (+ {} copies) = sent {} + consumed {} + dropped {}{waiting}   {}{bug}",
         grouped(line.received),
         grouped(line.originated),
         grouped(line.copied),
@@ -277,6 +285,13 @@ fn accounting_text(accounting: &Accounting, colour: Colour) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn equation_names_the_frames_that_wait() {
+        let line = AccountingLine { received: 9, sent: 5, dropped: 1, ..AccountingLine::default() };
+
+        assert!(equation(line, Colour::Off).ends_with("dropped 1 + waiting 3   difference 0"));
+    }
 
     #[test]
     fn drops_with_one_reason_and_remedy_are_one_row() {

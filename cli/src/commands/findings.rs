@@ -24,15 +24,28 @@ const REPEATED_REASONS: [Reason; 5] = [
     Reason::BridgeSplit,
 ];
 
-/// Maps each repeated reason that occurs many times without a known cause to the index of its first condition.
-fn repeat_groups(conditions: &[Condition]) -> HashMap<&str, usize> {
-    let group = |reason: Reason| {
-        let all = conditions.iter().enumerate();
-        let mut alike = all.filter(|(_, one)| one.cause.is_none() && one.reason == reason.word());
-        let (first, _) = alike.next()?;
-        (alike.count() >= LISTED_MAX).then_some((reason.word(), first))
-    };
-    REPEATED_REASONS.into_iter().filter_map(group).collect()
+/// Conditions that one overload raises for each peer or port. Their remedy tells the drop reasons apart.
+const DROP_REASONS: [Reason; 2] = [Reason::DropsCapacity, Reason::DropsAttack];
+
+/// Returns what the repetitions of a condition have in common, if one fault can repeat it.
+fn repeat_key(condition: &Condition) -> Option<(&str, &str)> {
+    let is_among = |reasons: &[Reason]| reasons.iter().any(|one| condition.reason == one.word());
+    if is_among(&DROP_REASONS) {
+        return Some((&condition.reason, &condition.remedy));
+    }
+    is_among(&REPEATED_REASONS).then_some((&condition.reason, ""))
+}
+
+/// Returns the indices of the conditions that are repeated many times without a known cause, by [`repeat_key`].
+fn repeat_groups(conditions: &[Condition]) -> HashMap<(&str, &str), Vec<usize>> {
+    let mut groups: HashMap<_, Vec<_>> = HashMap::new();
+    for (at, condition) in conditions.iter().enumerate().filter(|(_, one)| one.cause.is_none()) {
+        if let Some(key) = repeat_key(condition) {
+            groups.entry(key).or_default().push(at);
+        }
+    }
+    groups.retain(|_, alike| alike.len() > LISTED_MAX);
+    groups
 }
 
 /// Whether two successive conditions are warnings about the same problem of the site.
@@ -56,7 +69,7 @@ pub(super) struct Finding<'a> {
 }
 
 /// Groups `conditions` into findings, keeping their worst-first order. Many unreachable peers form one finding, and so
-/// do many split bridges, and the site's warnings about one problem.
+/// do many split bridges, many ports that drop for one reason, and the site's warnings about one problem.
 pub(super) fn findings(conditions: &[Condition]) -> Vec<Finding<'_>> {
     let listed = conditions.iter().enumerate().rev();
     let listed: HashMap<_, _> = listed.map(|(at, one)| ((&one.reason, &one.object), at)).collect();
@@ -69,7 +82,8 @@ pub(super) fn findings(conditions: &[Condition]) -> Vec<Finding<'_>> {
         let cause = condition.cause.as_ref();
         let head = cause.and_then(|cause| listed.get(&(&cause.reason, &cause.object)).copied());
         let head = head.unwrap_or(at);
-        let head = repeat_groups.get(&*conditions[head].reason).copied().unwrap_or(head);
+        let group = repeat_key(&conditions[head]).and_then(|key| repeat_groups.get(&key));
+        let head = group.map_or(head, |alike| alike[0]);
         let alike = previous.filter(|(previous, _)| continues_warning(previous, condition));
         let head = alike.map_or(head, |(_, head)| head);
         previous = Some((condition, head));
@@ -225,6 +239,19 @@ mod tests {
             "also    b1, b2, b3, b4 and 95 more   [BRIDGE_SPLIT]",
         ];
         assert_eq!(text(&all), expected);
+    }
+
+    #[test]
+    fn many_ports_that_drop_for_one_reason_are_one_finding() {
+        let drops = |object: &str, remedy: &str| Condition {
+            remedy: remedy.to_owned(),
+            ..condition(Severity::Warning, "DROPS_CAPACITY", object, "")
+        };
+        let peers = (0..200).map(|n| drops(&format!("@p{n}"), "see tx_full"));
+        let all: Vec<_> = peers.chain([drops("trunks/t", "see flood_shed")]).collect();
+
+        let causes: Vec<_> = findings(&all).iter().map(|one| &*one.cause.object).collect();
+        assert_eq!(causes, ["@p0", "trunks/t"]);
     }
 
     #[test]

@@ -46,7 +46,7 @@ pub enum LinkError {
     /// An interface has fewer queues than the generator has cores.
     #[error(
         "interface {interface} has only {queues} of the {cores} queues that --cores needs: give the \
-         device under test more workers, or lower --cores"
+         device under test that many (in Sluice, list that many CPUs in `cores`), or lower --cores"
     )]
     Queues { interface: ObjectName, queues: usize, cores: usize },
 }
