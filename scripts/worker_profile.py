@@ -90,11 +90,13 @@ def _source_files(program: Path, places: set[str]) -> dict[str, list[str]]:
 def _record(case: str, sluiced: Path, tools: Path) -> list[Sample]:
     with tempfile.TemporaryDirectory() as folder:
         data = Path(folder, "perf.data")
-        said = _run("perf", "record", "--quiet", "--no-buildid", "--event=cpu-clock", f"--cpu={CPU}", f"--output={data}", "--",
+        # With one CPU, perf would miss the mappings of a daemon that starts on another.
+        said = _run("perf", "record", "--quiet", "--no-buildid", "--event=cpu-clock", "--all-cpus", f"--output={data}", "--",
                     tools / "sluice-perf", "all", "--rows=P15,P16,P17", f"--cases={case}", "--devices=sluice", "--rounds=1",
                     "--continuous", f"--device-cpu={CPU}", f"--folder={folder}", f"--sluiced={sluiced}",
                     f"--generator={tools / 'sluice-loadgen'}")
-        lines = _SAMPLE.findall(_run("perf", "script", f"--input={data}", "--no-demangle", "--fields=time,ip,sym,symoff,dso"))
+        lines = _SAMPLE.findall(_run("perf", "script", f"--input={data}", f"--cpu={CPU}", "--no-demangle",
+                                     "--fields=time,ip,sym,symoff,dso"))
     if "generator-limited" in said:
         print(f"{case}: the generator was the limit, so the shares include empty polls", file=sys.stderr)
     files = _source_files(sluiced, {place for _, place, program in lines if program == str(sluiced)})
