@@ -17,7 +17,7 @@ class WorkerProfile(unittest.TestCase):
 
     def test_idle_time_and_a_late_lookup_are_left_out(self):
         def is_lookup(ms):
-            return 2000 <= ms < 3000 and ms % 2 or ms == 4500
+            return (2000 <= ms < 3000 and ms % 2) or ms == 4500
         kept = under_load([Sample(ms / 1000, LOOKUPS if is_lookup(ms) else REST, "") for ms in range(5000)])
         self.assertTrue(2 < kept[0].time < 2.3 and 2.9 < kept[-1].time < 3, (kept[0], kept[-1]))
 
