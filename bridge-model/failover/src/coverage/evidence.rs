@@ -44,6 +44,8 @@ pub struct Evidence {
     pub forwarding: BTreeMap<Name, Vids>,
     /// The hosts that may be forwarding any VLAN of their trunks.
     pub unknown: BTreeSet<Name>,
+    /// The other members that are fenced. Their last reports stay fresh for a while.
+    pub fenced: BTreeSet<Name>,
     /// The fresh reports, by member.
     pub reports: BTreeMap<Name, MemberReport>,
     /// The single failures that would end all leases.
@@ -85,7 +87,10 @@ impl Evidence {
         }
         let lease_risks =
             spof::lease_risks(state, observer.heartbeats, |name| reports.contains_key(name));
-        Self { forwarding, unknown, reports, lease_risks }
+        let fenced = observer.heartbeats.failed.members.iter();
+        let fenced = fenced.filter_map(|id| Some(state.members.get(*id)?.name.clone()));
+        let fenced = fenced.filter(|name| name != observer.name).collect();
+        Self { forwarding, unknown, fenced, reports, lease_risks }
     }
 }
 

@@ -24,7 +24,7 @@ pub enum Subject<'a> {
 pub struct Impact<'a> {
     host: Host<'a>,
     coverage: &'a Coverage,
-    /// The hosts that are known to have no underlay.
+    /// The hosts that are known to be gone, or to have no underlay.
     cut_off: BTreeSet<&'a Name>,
     /// The host is a gateway that no frame needs, because it has left all its VLANs to others.
     is_idle: bool,
@@ -47,7 +47,7 @@ impl<'a> Impact<'a> {
     pub fn new(host: Host<'a>, coverage: &'a Coverage, known: Reachability<'a>) -> Self {
         let (here, verdicts) = (&host.view.host, coverage.verdicts.iter());
         let cut_off = verdicts.flat_map(|one| one.hosts(|leg| leg.state == LegState::NoUnderlay));
-        let cut_off = cut_off.chain(known.isolated).collect();
+        let cut_off = cut_off.chain(known.isolated).chain(&coverage.evidence.fenced).collect();
         let mut impact = Self { host, coverage, cut_off, is_idle: false, has_other_link: false };
         impact.is_idle = !known.has_open_port
             && !impact.carries_vlans(here)

@@ -97,7 +97,7 @@ pub struct Monitor {
 }
 
 impl Monitor {
-    /// Returns the verdicts. A VLAN that has failed is unknown until it has done so in every call for [`HOLD`] plus the
+    /// Returns the verdicts. A failure that rests on reports counts once every call has found it for [`HOLD`] plus the
     /// slack of the site's timers.
     pub fn evaluate(&mut self, now: Duration, state: &Replicated, evidence: Evidence) -> Coverage {
         if !Arc::ptr_eq(&self.site, &state.topology) {
@@ -105,12 +105,12 @@ impl Monitor {
         }
         let hold = HOLD + Timing::of(self.site.failover_timers()).slack;
         let mut coverage = walk::judge(state, &self.in_service, evidence);
-        let failed = coverage.vlans(|one| one.state.has_failed());
+        let failed = coverage.vlans(|one| one.state.has_failed() && !one.legs.is_empty());
         let recent =
             vids::without(&failed, &self.onsets.persistent_faults(now, hold, failed.clone()));
         for mut one in std::mem::take(&mut coverage.verdicts) {
             if let Some(recent) = recent.get(&one.gateway) {
-                let (vids, state) = (one.vids.intersection(recent), VlanState::Unknown);
+                let (vids, state) = (one.vids.intersection(recent), one.state.unconfirmed());
                 coverage.verdicts.push(VlanVerdict { vids, state, ..one.clone() });
                 one.vids = one.vids.difference(recent);
             }

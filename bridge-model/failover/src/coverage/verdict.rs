@@ -36,6 +36,15 @@ impl VlanState {
     pub const fn has_failed(self) -> bool {
         matches!(self, Self::Duplicated | Self::Down)
     }
+
+    /// The state to show while an outdated report could explain this one. Of two forwarders, one is then real.
+    pub(super) const fn unconfirmed(self) -> Self {
+        match self {
+            Self::Duplicated => Self::NoBackup,
+            Self::Down => Self::Unknown,
+            other => other,
+        }
+    }
 }
 
 /// The verdict on VLANs of one gateway bridge whose legs are alike.

@@ -57,6 +57,9 @@ impl VlanVerdict {
         let forwarders = self.forwarders();
         match (self.state, self.risks.first()) {
             (VlanState::Redundant, _) => String::new(),
+            (VlanState::NoBackup, _) if forwarders.len() > 1 => {
+                format!("{} is taking {vlans} over", either(&forwarders))
+            }
             (VlanState::NoBackup, Some(risk)) => format!("traffic stops if {risk}"),
             (VlanState::NoBackup, None) => "no gateway takes over from one that crashes".into(),
             _ if self.legs.is_empty() => format!("no trunk carries {vlans} any more"),

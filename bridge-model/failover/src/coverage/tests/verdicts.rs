@@ -265,6 +265,41 @@ fn each_vlan_is_down_after_its_own_hold_time_and_passes_at_once() {
 }
 
 #[test]
+fn vlan_passes_while_a_dead_forwarders_last_report_is_fresh() {
+    let (mut monitor, scene) = (Monitor::default(), pair().forwards("a", &[10, 20]));
+    let held = monitor.evaluate(Duration::ZERO, &scene.state, scene.evidence());
+    assert_eq!(held.summary(), "2 of 2 VLANs pass; 1 without a backup; assumed from link state");
+    assert_eq!(held.by_cause()[0].cause(), "a or b is taking it over");
+
+    let lasting = monitor.evaluate(HOLD, &scene.state, scene.evidence());
+    assert_eq!(lasting.worst(), Some(VlanState::Duplicated));
+}
+
+#[test]
+fn vlan_that_a_change_leaves_on_no_trunk_is_down_at_once() {
+    let scene = pair().apply(&PAIR.replace("p0}", "p0, allowed: [20]}"));
+    let coverage = Monitor::default().evaluate(Duration::ZERO, &scene.state, scene.evidence());
+    assert_eq!(coverage.worst(), Some(VlanState::Down));
+}
+
+#[test]
+fn dead_tunnel_is_the_fault_of_a_fenced_peer_whose_report_is_still_fresh() {
+    let is_spared = |fenced: &[NodeId]| {
+        let mut scene = pair();
+        scene.heartbeats.failed.members.extend(fenced);
+        let coverage = Coverage::of(&scene.state, scene.evidence());
+        let (b, view) = (name("b"), &HostView::new(name("a"), Vec::new()));
+        let site = format!("{PAIR}accessPorts: [{{name: p, bridge: v10, host: b, interface: vm}}]");
+        let topology = &bridge_model::site::parse("site", &site).unwrap();
+        let known = Reachability { isolated: &[], unreachable: &[&b], has_open_port: true };
+        Impact::new(Host { topology, view }, &coverage, known)
+            .spares(Reason::TunnelDown, Subject::Path(&[&b]))
+    };
+    assert!(!is_spared(&[]));
+    assert!(is_spared(&[NodeId(2)]));
+}
+
+#[test]
 fn vlan_without_a_working_trunk_raises_a_condition_during_the_hold_time() {
     let scene =
         pair().trunk("ta", LegState::TreeBlocked, &[10]).trunk("tb", LegState::TreeBlocked, &[10]);
