@@ -13,7 +13,8 @@ const REMEDY: &str = "if it leads to a VM or into another network, give it a gat
 /// Returns a note for each trunk that starts to compete for VLANs that other trunks carry in both sites. Only the
 /// changed trunks and the other trunks of their gateway bridges are examined.
 ///
-/// A trunk that arrives together with its host gets no note, because that is how a redundant gateway is added.
+/// A trunk that arrives together with its host gets no note, because that is how a redundant gateway is added. Nor do
+/// trunks that already share a VLAN.
 pub fn vlan_moves(before: &Topology, site: &Topology) -> Vec<Line> {
     let is_on_known_host = |trunk: &&TrunkPort| {
         site.links_of_trunk(trunk).iter().any(|link| before.hosts.contains_key(&link.host))
@@ -24,14 +25,16 @@ pub fn vlan_moves(before: &Topology, site: &Topology) -> Vec<Line> {
 
 fn note(before: &Topology, site: &Topology, trunk: &TrunkPort) -> Option<Line> {
     let gateway = site.gateway_bridges.get(&trunk.gateway_bridge)?;
-    let gained = linked_vids(site, trunk).difference(&kept_vids(before, site, trunk));
+    let kept = kept_vids(before, site, trunk);
+    let gained = linked_vids(site, trunk).difference(&kept);
     let index = site.index();
     let (mut vids, mut losers) = (VlanSet::default(), Vec::new());
     for other in index.trunks_of_gateway(&gateway.name).filter_map(|name| site.trunks.get(name)) {
         // Only mode `lease` elects among the trunks of one host.
         let competes = gateway.mode == RedundancyMode::Lease || !share_host(site, trunk, other);
-        let contested = gained.intersection(&kept_vids(before, site, other));
-        if competes && !contested.is_empty() {
+        let theirs = kept_vids(before, site, other);
+        let contested = gained.intersection(&theirs);
+        if competes && !contested.is_empty() && kept.intersection(&theirs).is_empty() {
             vids.add(&contested);
             losers.push(ObjectRef::new(Kind::Trunk, &other.name).to_string());
         }
@@ -113,19 +116,20 @@ vlanLinks:
         check("lease", "", HERE, Some("VLANs 10,20"));
         check("lease", "", THERE, Some("VLANs 10,20"));
         check("lease", "", &narrow, Some("VLAN 10"));
-        check("lease", &narrow, HERE, Some("VLAN 20"));
+        check("lease", &format!("{HERE}, allowed: [30]"), &narrow, Some("VLAN 10"));
         check("lease", "gatewayBridge: gw", HERE, Some("VLANs 10,20"));
         check("lease", &own, HERE, Some("VLANs 10,20"));
         check("stp-transparent", "", THERE, Some("VLANs 10,20"));
     }
 
     #[test]
-    fn trunk_change_that_moves_no_vlan_gets_no_note() {
+    fn trunk_change_that_adds_no_competitor_gets_no_note() {
         check("lease", "", &HERE.replace("gw", "own"), None);
         check("lease", "", &format!("{HERE}, allowed: [30]"), None);
         check("lease", "", "gatewayBridge: gw", None);
         check("lease", HERE, &format!("{HERE}, lldp: false"), None);
         check("lease", HERE, "", None);
+        check("lease", &format!("{THERE}, allowed: [10]"), THERE, None);
         check("lease", THERE, &THERE.replace("vm", "eht1"), None);
         check("stp-transparent", "", HERE, None);
     }
