@@ -110,8 +110,10 @@ def _ways_back(me: _Operator) -> None:
         me.change("undo", "already rolled back")
         me.change("delete vlans 100-129")
         me.change("undo", "adds 30 bridges")
-    me.change("delete vlans 31,100-129 --force")
     me.change("set vlans 30 description=new --owner ipam")
+    said = " ".join(me.run("undo --dry-run").split())
+    me.report.check("undo names a newer change that was made as an owner", "`sluice undo --owner ipam`" in said, said)
+    me.change("delete vlans 31,100-129 --force")
     said = me.run(f"cluster restore {snapshot}")
     me.report.check("a restore over an owner's object offers only --force", "--force" in said and "--owner" not in said, said)
 

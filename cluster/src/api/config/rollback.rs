@@ -40,9 +40,7 @@ impl ConfigService {
             return self.changer.change(Change::default(), options).await;
         }
         let last = is_undo.then(|| last_change(&state, &options.author)).transpose()?;
-        let note = last.as_ref().map(|record| {
-            format!("this undoes revision {}, made by {}", record.revision, record.author.name)
-        });
+        let note = last.as_ref().map(|record| undo_note(&state, record, &options.author));
         let author = options.author.clone();
         let action = in_background(move || {
             let back = Back { state: &state, author: &author, expected, timeout };
@@ -66,6 +64,20 @@ fn last_change(state: &Replicated, author: &Author) -> Result<Arc<Record>, Failu
         let message = format!("the history has no change {whose}: see `sluice history`");
         Failure::new(ErrorReason::ResourceNotFound, message)
     })
+}
+
+/// Names the change that is undone, and a newer one that the same client has made as another owner.
+fn undo_note(state: &Replicated, undone: &Record, author: &Author) -> String {
+    let note = format!("this undoes revision {}, made by {}", undone.revision, undone.author.name);
+    let newer = state.history.records().rev().take_while(|it| it.revision > undone.revision);
+    let mut own = newer.filter(|it| it.author.name == author.name);
+    match own.find_map(|it| Some((it.revision, it.author.owner()?))) {
+        Some((revision, owner)) if Some(owner) != author.owner() => format!(
+            "{note}. Revision {revision} stays, because you made it as owner {owner}: \
+             `sluice undo --owner {owner}` undoes it"
+        ),
+        _ => note,
+    }
 }
 
 /// The circumstances of a return to earlier objects.
