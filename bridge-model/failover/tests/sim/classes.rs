@@ -33,6 +33,7 @@ const RARE: &[(Class, u64)] = &[
     (Class::SilentUnderlay, 395),
     (Class::SilentUnderlayAndOther, 571),
     (Class::Ring, 358),
+    (Class::Ring, 491),
     (Class::Span, 13),
     (Class::Span, 28),
     (Class::Span, 29),

@@ -81,7 +81,8 @@ pub(crate) struct Workers {
 
 impl Image {
     pub(crate) fn route(&self, fid: Fid, bridge_port: BridgePortId) -> BridgePortRoute {
-        let bridge_port = self.tables.fids[fid.index()].bridge_ports.get(bridge_port.index());
+        let domain = self.tables.fids.get(fid.index());
+        let bridge_port = domain.and_then(|domain| domain.bridge_ports.get(bridge_port.index()));
         bridge_port.map_or(BridgePortRoute::Retired, |bridge_port| bridge_port.route)
     }
 
