@@ -142,13 +142,13 @@ drop_reasons! {
         "Usually nothing. A high rate means that the link flaps.";
     StormBroadcast = "storm_broadcast", Admission, Attack,
         "The broadcast rate of the port, or of the VLAN on it, exceeds its storm control limit.",
-        "Look for a loop or a broken sender behind the port; raise `stormControl.broadcast` if the rate is legitimate. A trunk's VLANs share that limit, so all lose frames: set a lower `stormControl.perVlan` to spare the others.";
+        "Look for a loop or a broken sender behind the port. If the rate is legitimate, raise `stormControl.broadcast`, and `stormControl.perVlan.broadcast` if it is set. Without a lower limit per VLAN, all VLANs of a trunk lose frames.";
     StormMulticast = "storm_multicast", Admission, Attack,
         "The multicast rate of the port, or of the VLAN on it, exceeds its storm control limit.",
-        "Look for a loop or a broken sender behind the port; raise `stormControl.multicast` if the rate is legitimate. A trunk's VLANs share that limit, so all lose frames: set a lower `stormControl.perVlan` to spare the others.";
+        "Look for a loop or a broken sender behind the port. If the rate is legitimate, raise `stormControl.multicast`, and `stormControl.perVlan.multicast` if it is set. Without a lower limit per VLAN, all VLANs of a trunk lose frames.";
     StormUnknown = "storm_unknown", Forward, Attack,
         "The rate of frames to unknown destinations exceeds the storm control limit of the port, or of the VLAN on it.",
-        "Look for a sender that scans addresses or for destinations that never answer; raise `stormControl.unknownUnicast` if the rate is legitimate. A trunk's VLANs share that limit, so all lose frames: set a lower `stormControl.perVlan` to spare the others.";
+        "Look for a sender that scans addresses or for destinations that never answer. If the rate is legitimate, raise `stormControl.unknownUnicast`, and `stormControl.perVlan.unknownUnicast` if it is set. Without a lower limit per VLAN, all VLANs of a trunk lose frames.";
     RateLimitIngress = "rate_limit_ingress", Admission, Expected,
         "The access port, or a VLAN on the trunk, sends more than the `rateLimit` of that port or VLAN link allows.",
         "Nothing if the limit is meant to hold: TCP finds it by losing frames. Otherwise raise `rateLimit.ingress`; on a trunk, the sample names the VLAN.";
@@ -253,7 +253,7 @@ drop_reasons! {
         "Raise the MTU of the egress device, or lower it at the sender.";
     TxFull = "tx_full", Transmit, Capacity,
         "The transmit ring of the egress device, or the hand-over ring to its worker, was full.",
-        "The egress link, its peer or its worker is slower than the traffic, which includes a flood's copies for each peer: see `sluice ports --interfaces`.";
+        "The egress link, its peer or its worker is slower than the traffic: check that the receiver runs. A flood is copied to every peer, so look for one with `sluice top`, and limit it with `stormControl`.";
     TxLinkDown = "tx_link_down", Transmit, Expected,
         "The egress device has no carrier.",
         "See `sluice ports`: plug in the cable or start the peer.";
