@@ -370,6 +370,7 @@ fn counters_exhausted(slots: &CounterSlots) -> Option<Condition> {
 /// Adds a condition for each port and severity whose drops are increasing and need attention.
 fn drops(site: &SiteView, observed: &Observed, scope: Scope, list: &mut Vec<Condition>) {
     let mut worst: BTreeMap<(Reason, String), (DropReason, f64)> = BTreeMap::new();
+    let mut totals = vec![0.0; DropReason::ALL.len()];
     for (index, owner) in site.slots.owners().iter().enumerate() {
         let Some(slot) = PortSlot::from_index(index) else { continue };
         let is_peer = matches!(owner, Owner::Port(name) if name.as_str().starts_with('@'));
@@ -387,6 +388,7 @@ fn drops(site: &SiteView, observed: &Observed, scope: Scope, list: &mut Vec<Cond
             if rate <= 0.0 {
                 continue;
             }
+            totals[reason.index()] += rate;
             let seen = worst.entry((condition, owner_text(site, owner))).or_insert((reason, 0.0));
             if rate > seen.1 {
                 *seen = (reason, rate);
@@ -394,7 +396,15 @@ fn drops(site: &SiteView, observed: &Observed, scope: Scope, list: &mut Vec<Cond
         }
     }
     for ((condition, object), (reason, rate)) in worst {
-        let message = format!("{rate:.1} frames/s are dropped as {reason}: {}", reason.meaning());
+        // `sluice status` prints one message for many ports.
+        let total = totals[reason.index()];
+        let sum = if scope == Scope::Host && total > rate {
+            format!(", and {total:.1} on all ports together")
+        } else {
+            String::new()
+        };
+        let message =
+            format!("{rate:.1} frames/s are dropped as {reason}{sum}: {}", reason.meaning());
         let remedy = format!("{} `sluice drops {reason}` shows a sample frame.", reason.remedy());
         list.push(Condition { remedy: Some(remedy), ..Condition::new(condition, object, message) });
     }

@@ -106,12 +106,32 @@ fn rising_drops_are_reported_by_the_top_reason_of_each_severity() {
     let found = conditions(&shared, Duration::from_secs(2));
     let words: Vec<_> = found.iter().map(|c| (c.reason.word(), c.object.as_str())).collect();
     assert_eq!(words, [("DROPS_BUG", "ports/t1"), ("DROPS_ATTACK", "ports/t1")]);
-    assert!(found[1].message.starts_with("40.0 frames/s are dropped as bad_source"));
+    assert!(found[1].message.starts_with("40.0 frames/s are dropped as bad_source: "));
 
     at(3, 4, 40, 3, 5999);
     at(4, 4, 40, 3, 5999);
     at(5, 4, 40, 3, 5999);
     assert_eq!(conditions(&shared, Duration::from_secs(5)), []);
+}
+
+#[test]
+fn drops_on_several_ports_are_reported_with_their_sum() {
+    let shared = shared("hosts: [{name: gw-a}]");
+    for (second, counts) in [(1, [0, 0]), (2, [30, 500])] {
+        let mut total = Snapshot::default();
+        total.ports.resize_with(2, Default::default);
+        for (port, count) in total.ports.iter_mut().zip(counts) {
+            port.drops[DropReason::TxFull.index()] = count;
+        }
+        let reading = Reading { total, ..Default::default() };
+        shared.observed.lock().window.push(Duration::from_secs(second), reading);
+    }
+
+    let found = conditions(&shared, Duration::from_secs(2));
+    assert_eq!(found.len(), 2);
+    for Condition { message, .. } in found {
+        assert!(message.contains("as tx_full, and 530.0 on all ports together: "), "{message}");
+    }
 }
 
 #[test]
