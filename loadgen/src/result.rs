@@ -159,6 +159,9 @@ impl fmt::Display for Figures {
             self.lost,
             self.corrupt,
         )?;
+        if self.total.replicas > 0 {
+            write!(f, "; the rates also count {} copies for further peers", self.total.replicas)?;
+        }
         if self.total.wrong_peer > 0 {
             write!(f, "; {} to a wrong peer", self.total.wrong_peer)?;
         }

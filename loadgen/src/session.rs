@@ -47,9 +47,9 @@ pub enum SessionError {
     /// Another generator holds the lock files.
     #[error(transparent)]
     Lock(#[from] InstanceError),
-    /// The host does not meet the profile's requirements.
-    #[error(transparent)]
-    NotReady(#[from] NotReady),
+    /// The host does not meet the profile's requirements. The host check names the key that `--cpu` sets.
+    #[error("{}", .0.to_string().replace("cores =", "--cpu"))]
+    NotReady(NotReady),
     /// The devices cannot be opened.
     #[error(transparent)]
     Open(#[from] LinkError),
@@ -138,7 +138,7 @@ impl Session {
         }
         let lock = InstanceLock::take(&node)?;
         let host = Host::probe(&Root::default(), &Environment::default());
-        let mut plan = check(&node, &host).into_plan()?;
+        let mut plan = check(&node, &host).into_plan().map_err(SessionError::NotReady)?;
         plan.workers.truncate(cores.into());
         let cpus: Vec<u16> =
             plan.workers.iter().filter_map(|one| one.cpu.try_into().ok()).collect();

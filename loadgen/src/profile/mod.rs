@@ -61,7 +61,10 @@ pub enum ProfileError {
 
 /// Formats errors without line numbers and excerpts, which refer to a generated node file that the user has never seen.
 fn by_key(errors: &NodeErrors) -> String {
-    let lines = errors.iter().map(|error| format!("{}; {}", error.message, error.help));
+    let lines = errors.iter().map(|error| match error.message.strip_prefix("cores:") {
+        Some(problem) => format!("--cpu:{problem}; write auto, or a list such as 2,4-7"),
+        None => format!("{}; {}", error.message, error.help),
+    });
     lines.collect::<Vec<_>>().join("\n")
 }
 

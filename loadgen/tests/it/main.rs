@@ -239,6 +239,8 @@ fn errors_appear_on_stderr_and_in_result_file() {
             ["--interface=r:kind=ring", "--cpu=0", "--cores=2", "--stream=s:from=r,to=r"],
             "name 2 with --cpu",
         ),
+        (["--interface=r:kind=ring", "--cpu", "1023", "--stream=s:from=r,to=r"], "set --cpu to"),
+        (["--interface=r:kind=ring", "--cpu", "one", "--stream=s:from=r,to=r"], "--cpu: "),
         (["--interface", "r:kind=ring", "--stream", "s:from=r,to=x"], "no interface \"x\"; write"),
         (
             ["--interface", &socket, "--stream", "s:from=m,to=m"],
