@@ -1,6 +1,7 @@
 //! One test for each class of faults. The tests of the lease classes are in `leases`.
 //!
 //! `SLUICE_SIM_SEEDS` and `SLUICE_SIM_FROM` choose the seeds. `SLUICE_SIM_SEED` runs one, and prints its trace.
+//! `SLUICE_SIM_FAIL_FAST` ends a class at its first violation.
 
 use std::collections::BTreeSet;
 
@@ -79,6 +80,7 @@ pub(crate) fn run_seeds(class: Class, usual: u64, mut run: impl FnMut(&mut World
             println!(
                 "{class:?} seed {seed}: {violation} ({layout:?}, {arbitration:?}, {faults:?})"
             );
+            assert!(std::env::var_os("SLUICE_SIM_FAIL_FAST").is_none(), "later seeds were not run");
             violations += 1;
         }
     }
