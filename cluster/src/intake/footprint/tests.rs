@@ -117,6 +117,19 @@ fn unknown_fields_count_only_their_length_and_malformed_ones_are_refused() {
 }
 
 #[test]
+fn map_entry_with_a_wrong_wire_type_hides_no_element() {
+    let trunk = nested(&[5], &nested(&[5], &[]).repeat(100));
+    let with_label = |wire_type: u8| [&[0x98 | wire_type, 0x01, 0][..], &trunk].concat();
+    let correct = with_label(WireType::LengthDelimited as u8);
+    let expected = v1::Resource::decode(&correct[..]).unwrap();
+
+    for bytes in (0..=5).map(with_label) {
+        assert_eq!(v1::Resource::decode(&bytes[..]).unwrap(), expected);
+        assert_eq!(estimate::<v1::Resource>(&bytes), estimate::<v1::Resource>(&correct));
+    }
+}
+
+#[test]
 fn recursive_message_counts_each_level_and_ends_at_the_same_depth_as_in_prost() {
     let size = estimate::<v1::StormControl>(&nested(&[4; 10], &[])).unwrap();
     assert!(size > 10 * size_of::<v1::StormControl>(), "{size}");
