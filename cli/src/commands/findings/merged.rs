@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fmt::Write as _;
 
+use bridge_model::catalog::condition::Reason;
 use bridge_model::text::{Escaped, abridge};
 use proto::v1::Condition;
 use proto::v1::condition::Severity;
@@ -55,6 +56,7 @@ fn named<'a>(hosts: impl IntoIterator<Item = &'a &'a str>) -> String {
 }
 
 /// Formats the warnings and errors of `hosts`, worst first. What follows from another host's fault is one line there.
+/// Single points of failure follow, because they explain a verdict without a backup.
 pub(crate) fn text(hosts: &[(&str, &[Condition])], colour: Colour) -> String {
     // Every member reports the VLANs' conditions, but only the host at fault knows their cause.
     let conditions = hosts.iter().flat_map(|(_, conditions)| *conditions);
@@ -66,11 +68,13 @@ pub(crate) fn text(hosts: &[(&str, &[Condition])], colour: Colour) -> String {
         all.extend(findings(conditions).into_iter().map(|finding| (*host, finding)));
     }
     all.retain(|(_, one)| {
-        one.severity > Severity::Info
+        (one.severity > Severity::Info || one.cause.reason == Reason::SingleFailure.word())
             && !explained.contains(&(&one.cause.reason, &one.cause.object))
     });
     all.sort_by_key(|(_, one)| Reverse(one.severity));
-    let at_fault = all.iter().filter(|(_, one)| one.cause.cause_host.is_none());
+    let at_fault = all
+        .iter()
+        .filter(|(_, one)| one.severity > Severity::Info && one.cause.cause_host.is_none());
     let at_fault: HashSet<&str> = at_fault.map(|(host, _)| *host).collect();
 
     let (mut merged, mut positions) = (Vec::<Merged<'_>>::new(), HashMap::<_, usize>::new());
@@ -135,5 +139,18 @@ mod tests {
        also    on c: to a, b
 ";
         assert_eq!(text, expected);
+    }
+
+    #[test]
+    fn missing_backup_is_the_only_note_that_is_printed() {
+        let notes = ["SINGLE_FAILURE", "TRUNK_UNMONITORED"]
+            .map(|reason| condition(Severity::Info, reason, "gatewayBridges/gw", ""));
+
+        let expected = "
+== a, b ==
+  -  gatewayBridges/gw: about gatewayBridges/gw   [SINGLE_FAILURE]
+       effect  of SINGLE_FAILURE
+";
+        assert_eq!(text(&[("a", &notes), ("b", &notes)], Colour::Off), expected);
     }
 }
