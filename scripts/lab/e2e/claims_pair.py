@@ -36,6 +36,10 @@ def _missing_vlan(rack):
         rack.check(f"CL8: the switch port of {VOTER} loses a VLAN, which claims show without trunk probes",
                    rack.gateways[VOTER].wait_reason("VLAN_MISSING", seconds=PATIENCE))
         rack.check(f"{OTHER} takes that VLAN, and no other", rack.flows() and rack.forwarders() == expected)
+        trace = ("trace", "--port", f"t-{VOTER}", "--vlan", str(VIDS["red"]))
+        cause = f"is no backup for VLAN {VIDS['red']}: the switch port of t-{VOTER} does not carry it"
+        rack.report.eventually("`trace` names the fault of the trunk that now stands by",
+                               lambda: rack.gateways[VOTER].said(*trace), lambda said: cause in said)
     rack.check("the condition ends after the repair",
                rack.gateways[VOTER].wait_reason("VLAN_MISSING", there=False, seconds=PATIENCE))
 

@@ -8,7 +8,7 @@ use bridge_model::topology::{
     Kind, LinkKey, ObjectRef, RedundancyMode, TrunkPort, VlanLink, VlanSet,
 };
 use bridge_model::types::{Name, Tpid, VlanId};
-use failover::coverage::VlanState;
+use failover::coverage::{Leg, LegState, VlanState, VlanVerdict};
 use fwd::counters::PortSlot;
 use fwd::trace::{Route, Step, Violation};
 use wire::ethernet::{HEADER_LEN, MAX_TAGS};
@@ -277,9 +277,11 @@ fn standby(context: &TraceContext<'_>, loss: &Loss) -> Option<Cause> {
     }
     let vid = vlan(context, trunk)?;
     let coverage = context.shared.observed.lock().coverage.clone();
-    if let Some(verdict) = coverage.verdict(gateway, vid).filter(|it| it.state == VlanState::Down) {
+    let verdict = coverage.verdict(gateway, vid);
+    let is_here = |leg: &Leg| leg.host == context.site.view.host && leg.trunk == trunk.name;
+    if let Some(fault) = verdict.and_then(|verdict| standby_fault(verdict, vid, is_here)) {
         return Some(Cause {
-            why: format!("{port} stands by, and VLAN {vid} is down: {}.", verdict.cause_for("it")),
+            why: format!("{port} stands by, and {fault}."),
             fix: "See `sluice status --all-hosts`.".to_owned(),
         });
     }
@@ -305,6 +307,22 @@ fn standby(context: &TraceContext<'_>, loss: &Loss) -> Option<Cause> {
              {host}/{active} --vlan {vid}`."
         ),
     })
+}
+
+/// Says that the VLAN is down, or that the leg which satisfies `is_here` is no backup for it.
+fn standby_fault(
+    verdict: &VlanVerdict,
+    vid: VlanId,
+    is_here: impl Fn(&Leg) -> bool,
+) -> Option<String> {
+    if verdict.state == VlanState::Down {
+        return Some(format!("VLAN {vid} is down: {}", verdict.cause_for("it")));
+    }
+    // Spanning tree opens a blocked port when it is needed.
+    let is_unfit =
+        |leg: &Leg| leg.is_drained || !leg.state.is_usable() && leg.state != LegState::TreeBlocked;
+    let cause = verdict.describe_legs("it", |leg| is_here(leg) && is_unfit(leg))?;
+    Some(format!("is no backup for VLAN {vid}: {cause}"))
 }
 
 fn static_mac_violation(context: &TraceContext<'_>, loss: &Loss) -> Option<String> {
