@@ -141,7 +141,7 @@ conditions! {
     VlansDown = "VLANS_DOWN", Error,
         meaning: "Some linked VLANs have no forwarder, or its switch port does not pass them, or a change has left them on no trunk.",
         effect: "No frame passes between these VLANs and their bridges. In mode `mlag` known unicast may still pass.",
-        remedy: "Repair what the message names; `sluice status --all-hosts` adds the other hosts' faults. If no trunk carries the VLANs, add them to a trunk's `allowed`, or run `sluice undo`. If the VLANs are no longer needed, delete their links or set `admin: down` on their bridges.",
+        remedy: "Repair what the message names; `sluice status --all-hosts` adds the other hosts' faults. If no trunk carries the VLANs, add them to a trunk's `allowed`, or run `sluice undo` if the last change removed them. If the VLANs are no longer needed, delete their links or set `admin: down` on their bridges.",
         details: "Every member raises this after three seconds, plus what the lease exceeds 20 ms by. A VLAN that is administratively down or has never had a trunk does not count. See \"Which VLANs are forwarded\" in docs/operate/monitoring.md.";
     VlansDuplicated = "VLANS_DUPLICATED", Error,
         meaning: "Several gateways of the site forward the same VLANs.",
