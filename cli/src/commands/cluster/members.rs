@@ -86,7 +86,8 @@ fn log_version(cluster: &Cluster) -> String {
     if waiting.is_empty() {
         format!("log version {in_use} in use; {newest} starts with the first change that needs it")
     } else {
-        format!("log version {in_use} in use; {newest} is waiting for {}", waiting.join(", "))
+        let waiting = waiting.join(", ");
+        format!("log version {in_use} in use; {newest} is optional, and is waiting for {waiting}")
     }
 }
 
