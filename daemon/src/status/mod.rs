@@ -370,7 +370,7 @@ fn counters_exhausted(slots: &CounterSlots) -> Option<Condition> {
 /// Adds a condition for each port and severity whose drops are increasing and need attention.
 fn drops(site: &SiteView, observed: &Observed, scope: Scope, list: &mut Vec<Condition>) {
     let mut worst: BTreeMap<(Reason, String), (DropReason, f64)> = BTreeMap::new();
-    let mut totals = vec![0.0; DropReason::ALL.len()];
+    let mut totals = [0.0; DropReason::COUNT];
     for (index, owner) in site.slots.owners().iter().enumerate() {
         let Some(slot) = PortSlot::from_index(index) else { continue };
         let is_peer = matches!(owner, Owner::Port(name) if name.as_str().starts_with('@'));
