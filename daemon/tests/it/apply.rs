@@ -172,6 +172,7 @@ fn invalid_edit_keeps_the_running_site_and_a_full_apply_repairs_the_file() {
     let refused = client.config(|mut c| async move { c.reload(request).await });
     let failure = check(refused, Code::InvalidArgument, ErrorReason::SiteInvalid);
     assert!(failure.message.contains("site.yaml:1:"), "{}", failure.message);
+    wait_for("the refusal", || client.message_of("SITE_REFUSED"));
     let status = client.status();
     assert_eq!(status.conditions[0].reason, "SITE_REFUSED");
     assert_eq!(status.health(), v1::status::Health::Degraded);

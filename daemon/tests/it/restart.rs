@@ -76,6 +76,7 @@ fn invalid_site_file_is_fatal_only_without_a_store() {
     client.wait_programmed(revision);
 
     assert_eq!(client.status().revision, revision);
+    wait_for("the refusal", || client.message_of("SITE_REFUSED"));
     let conditions = client.status().conditions;
     assert_eq!(conditions[0].reason, "SITE_REFUSED");
     assert!(conditions[0].message.contains("site.yaml:2:"), "{}", conditions[0].message);
