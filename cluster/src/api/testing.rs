@@ -45,6 +45,8 @@ pub(super) struct FakeMember {
     pub(super) voters: Mutex<BTreeSet<NodeId>>,
     /// Whether the member is cut off from the leader.
     pub(super) cut_off: Mutex<bool>,
+    /// An older state, which the member serves until a linearizable read or a command makes it catch up.
+    pub(super) lagging: Mutex<Option<Arc<Replicated>>>,
     /// The encoded answer of a member to every relayed call.
     pub(super) answers: Mutex<BTreeMap<Name, Result<Vec<u8>, Failure>>>,
     /// The target of each relayed call.
@@ -102,6 +104,7 @@ impl FakeMember {
             heartbeats: Mutex::default(),
             voters: Mutex::new([NodeId(1)].into()),
             cut_off: Mutex::new(false),
+            lagging: Mutex::default(),
             answers: Mutex::default(),
             called: Mutex::default(),
         };
@@ -129,6 +132,7 @@ impl FakeMember {
     ) -> (u64, Answer) {
         let mut index = self.index.lock();
         *index += 1;
+        *self.lagging.lock() = None;
         let at = (self.options.wall)();
         let mut state = Replicated::clone(&self.states.borrow());
         let answer = state.apply(*index, &Command { at, author, request, action });
@@ -154,13 +158,15 @@ impl Backend for FakeMember {
         &self.options
     }
     fn state(&self) -> Arc<Replicated> {
-        Arc::clone(&self.states.borrow())
+        self.lagging.lock().clone().unwrap_or_else(|| Arc::clone(&self.states.borrow()))
     }
     fn follow(&self) -> watch::Receiver<Arc<Replicated>> {
         self.states.subscribe()
     }
     async fn read(&self) -> Result<Arc<Replicated>, Failure> {
-        self.reachable().map(|()| self.state())
+        self.reachable()?;
+        *self.lagging.lock() = None;
+        Ok(self.state())
     }
     async fn propose(
         &self,

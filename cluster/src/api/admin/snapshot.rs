@@ -17,7 +17,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::super::config::{
-    Back, Reach, SizeBudget, check_capacity, confirm_timeout, notes_of_other_hosts, predict_traffic,
+    Back, Reach, SizeBudget, check_capacity, confirm_timeout, notes_of_other_hosts,
+    predict_traffic, state_for_dry_run,
 };
 use super::super::{Backend, LocalHost, wire};
 use crate::intake::{DECODED_STATE_BYTES, decoded_size};
@@ -111,7 +112,8 @@ pub(super) async fn restore(
     let mut action = Action::Restore(Box::new(Topology::clone(&site)));
     check_capacity(&Arc::default(), &action, &backend.state().topology, &site).await?;
     host.check_restored(Arc::clone(&site)).await?;
-    let state = if validate_only { backend.state() } else { backend.read().await? };
+    let state =
+        if validate_only { state_for_dry_run(backend).await } else { backend.read().await? };
     if let Some(expected) = expected.filter(|expected| *expected != state.revision) {
         return Err((&Refusal::RevisionMismatch { expected, actual: state.revision }).into());
     }

@@ -29,6 +29,8 @@ use crate::host::SILENCE;
 
 /// How long a response waits for the workers to apply the change.
 const PROGRAM_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum time that a dry run waits for this member to catch up with the leader.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// An action that every release refuses. Proposing it uses up a request ID, or fetches the answer that the ID has had.
 const VOID: Action = Action::Rollback { to: Revision(u64::MAX), expected: None };
@@ -113,6 +115,17 @@ pub(super) fn digest(metadata: &MetadataMap, method: &str, request: &impl prost:
     super::super::digest(&bytes)
 }
 
+/// Returns the state to base a dry run on. Clients pin its revision, so a member that lags catches up first. If it
+/// cannot, the dry run still works, on the local state.
+pub(in crate::api) async fn state_for_dry_run(backend: &dyn Backend) -> Arc<Replicated> {
+    if backend.status().leader.is_some()
+        && let Ok(Ok(state)) = tokio::time::timeout(CATCH_UP_TIMEOUT, backend.read()).await
+    {
+        return state;
+    }
+    backend.state()
+}
+
 /// The preview of an action.
 struct Plan {
     site: Arc<Topology>,
@@ -172,7 +185,11 @@ impl Changer {
             let (asked, state) = (Arc::clone(&asked), Arc::clone(state));
             in_background(move || Plan::new(&state, &asked.0, &asked.1))
         };
-        let mut state = self.backend.state();
+        let mut state = if options.validate_only {
+            state_for_dry_run(&*self.backend).await
+        } else {
+            self.backend.state()
+        };
         let mut planned = preview(&state).await?;
         let idle = matches!(&planned, Ok(plan) if plan.differences.is_empty());
         if planned.is_err() || idle {

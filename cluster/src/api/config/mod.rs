@@ -30,8 +30,8 @@ use proto::v1::{self, ErrorReason};
 use tokio::sync::{Semaphore, watch as channel};
 use tonic::{Extensions, Response, Status};
 
-pub(super) use self::change::check_capacity;
 use self::change::{ChangeOptions, Changer, Outcome};
+pub(super) use self::change::{check_capacity, state_for_dry_run};
 pub use self::document::{Replacing, exceeded, read_whole, truncated};
 use self::draft::{Draft, DraftError, RequestedStep};
 pub(super) use self::other_hosts::{Reach, notes_of_other_hosts};

@@ -1,5 +1,6 @@
 //! Tests of site documents, commit-confirmed changes and the history.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::replicated::{Action, Answer, Author};
@@ -220,4 +221,19 @@ async fn reload_refuses_a_site_file_that_would_undo_later_changes() {
         site::parse("export", &exported.document).unwrap(),
         site::parse("site", WEB).unwrap()
     );
+}
+
+#[tokio::test]
+async fn dry_run_on_a_lagging_member_catches_up_unless_it_is_cut_off() {
+    let served = serve().await;
+    let old = served.member.state();
+    let newest = served.apply(document(WEB)).await.unwrap().revision;
+    *served.member.lagging.lock() = Some(Arc::clone(&old));
+    let change = document("bridges: [{name: db}]");
+
+    for (is_cut_off, revision) in [(true, old.revision.0), (false, newest)] {
+        *served.member.cut_off.lock() = is_cut_off;
+        let plan = served.apply(v1::ApplyRequest { validate_only: true, ..change.clone() }).await;
+        assert_eq!(plan.unwrap().revision, revision);
+    }
 }
