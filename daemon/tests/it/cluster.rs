@@ -316,11 +316,11 @@ accessPorts:
     let there = format!("web {one} @gw-a");
     wait_for("the station", || hosts[1].client.mac_lines().contains(&there).then_some(()));
 
-    // After a MAC moves, both hosts learn its new location.
-    hosts[1].wires[0].send(&frame(ALL, test_mac(1), 2));
+    // Frames to their own source stay on gw-b, so gw-a too can learn these MACs only from MAC sync.
+    hosts[1].wires[0].send(&frame(test_mac(1), test_mac(1), 2));
     let moved = format!("web {one} @gw-b");
     wait_for("the move", || hosts[0].client.mac_lines().contains(&moved).then_some(()));
-    hosts[1].wires[0].send(&frame(ALL, test_mac(2), 3));
+    hosts[1].wires[0].send(&frame(test_mac(2), test_mac(2), 3));
     let second = format!("web {two} @gw-b");
     wait_for("the second", || hosts[0].client.mac_lines().contains(&second).then_some(()));
 
