@@ -6,7 +6,7 @@
 
 use std::sync::atomic::Ordering;
 
-use super::shared::{Counter, PortBlock, WorkerCounters};
+use super::shared::{Counter, TrafficBlock, WorkerCounters};
 use super::slots::PortSlot;
 use crate::frame::BURST;
 
@@ -54,7 +54,7 @@ impl Journal {
     pub(super) fn publish(
         &mut self,
         shared: &WorkerCounters,
-        select: impl Fn(&PortBlock) -> (&Counter, &Counter),
+        select: impl Fn(&TrafficBlock) -> (&Counter, &Counter),
     ) {
         let in_use =
             || shared.ports.get(..shared.ports_in_use.load(Ordering::Relaxed)).unwrap_or_default();
@@ -78,7 +78,7 @@ impl Journal {
 
 /// Makes a port's block visible to readers, and returns it. A slot beyond the layout counts as unattributed.
 #[cold]
-fn first_use(shared: &WorkerCounters, slot: usize) -> Option<&PortBlock> {
+fn first_use(shared: &WorkerCounters, slot: usize) -> Option<&TrafficBlock> {
     let slot = if slot < shared.ports.len() { slot } else { 0 };
     shared.mark_in_use(slot);
     shared.ports.get(slot)

@@ -33,34 +33,27 @@ impl Counter {
     }
 }
 
+/// The drops and punts of one port. Kept apart from its traffic, so that the traffic of a thousand peers fits 32 KiB.
 #[derive(Debug)]
 #[repr(align(64))]
-pub(super) struct PortBlock {
-    pub(super) rx_frames: Counter,
-    pub(super) rx_bytes: Counter,
-    pub(super) tx_frames: Counter,
-    pub(super) tx_bytes: Counter,
+pub(super) struct ReasonBlock {
     pub(super) drops: [Counter; DropReason::COUNT],
     pub(super) consumed: [Counter; PuntReason::COUNT],
 }
 
-impl Default for PortBlock {
+impl Default for ReasonBlock {
     fn default() -> Self {
         Self {
-            rx_frames: Counter::default(),
-            rx_bytes: Counter::default(),
-            tx_frames: Counter::default(),
-            tx_bytes: Counter::default(),
             drops: std::array::from_fn(|_| Counter::default()),
             consumed: std::array::from_fn(|_| Counter::default()),
         }
     }
 }
 
-/// The traffic counters of one VID. Two blocks fill a cache line.
+/// The traffic counters of one port or VID. Two blocks fill a cache line.
 #[derive(Debug, Default)]
 #[repr(align(32))]
-pub(super) struct VidBlock {
+pub(super) struct TrafficBlock {
     pub(super) rx_frames: Counter,
     pub(super) rx_bytes: Counter,
     pub(super) tx_frames: Counter,
@@ -87,8 +80,10 @@ pub struct WorkerCounters {
     pub(super) samples_lost: Counter,
     /// Number of leading `ports` blocks that have ever counted a frame. Readers skip the rest.
     pub(super) ports_in_use: AtomicUsize,
-    pub(super) ports: Box<[PortBlock]>,
-    pub(super) vids: Box<[VidBlock]>,
+    pub(super) ports: Box<[TrafficBlock]>,
+    /// Indexed like `ports`.
+    pub(super) reasons: Box<[ReasonBlock]>,
+    pub(super) vids: Box<[TrafficBlock]>,
     pub(super) storms: Box<[StormBlock]>,
     /// Frames dropped as `vlan_unknown`, indexed like `vids`.
     pub(super) unknown: Box<[Counter]>,
@@ -125,8 +120,9 @@ impl WorkerCounters {
             snoops_lost: Counter::default(),
             samples_lost: Counter::default(),
             ports_in_use: AtomicUsize::new(0),
-            ports: (0..ports).map(|_| PortBlock::default()).collect(),
-            vids: (0..vids).map(|_| VidBlock::default()).collect(),
+            ports: (0..ports).map(|_| TrafficBlock::default()).collect(),
+            reasons: (0..ports).map(|_| ReasonBlock::default()).collect(),
+            vids: (0..vids).map(|_| TrafficBlock::default()).collect(),
             storms: (0..vids).map(|_| StormBlock::default()).collect(),
             unknown: (0..vids).map(|_| Counter::default()).collect(),
             armed_vids: (0..VIDS / 64).map(|_| AtomicU64::new(0)).collect(),
@@ -178,11 +174,11 @@ impl WorkerCounters {
         };
         snapshot.ports.clear();
         let in_use = self.ports.iter().take(self.ports_in_use.load(Ordering::Relaxed));
-        snapshot.ports.extend(in_use.map(|port| PortSnapshot {
+        snapshot.ports.extend(in_use.zip(&self.reasons).map(|(port, reasons)| PortSnapshot {
             rx: Traffic { frames: port.rx_frames.get(), bytes: port.rx_bytes.get() },
             tx: Traffic { frames: port.tx_frames.get(), bytes: port.tx_bytes.get() },
-            drops: std::array::from_fn(|reason| port.drops[reason].get()),
-            consumed: std::array::from_fn(|reason| port.consumed[reason].get()),
+            drops: std::array::from_fn(|reason| reasons.drops[reason].get()),
+            consumed: std::array::from_fn(|reason| reasons.consumed[reason].get()),
         }));
     }
 

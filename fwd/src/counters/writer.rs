@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering, fence};
 use bridge_model::catalog::reason::{DropReason, PuntReason};
 
 use super::journal::Journal;
-use super::shared::{VidBlock, WorkerCounters};
+use super::shared::{ReasonBlock, TrafficBlock, WorkerCounters};
 use super::slots::{CounterLayout, PortSlot};
 use super::snapshot::Lost;
 use crate::storm::StormDirection;
@@ -262,10 +262,12 @@ impl CounterWriter {
         }
         for slot in self.changed.drain(..) {
             let slot = usize::from(slot);
-            if let (Some(pending), Some(shared)) =
-                (self.pending.get_mut(slot), self.shared.ports.get(slot))
-            {
-                pending.publish(shared);
+            if let (Some(pending), Some(traffic), Some(reasons)) = (
+                self.pending.get_mut(slot),
+                self.shared.ports.get(slot),
+                self.shared.reasons.get(slot),
+            ) {
+                pending.publish(traffic, reasons);
                 self.shared.mark_in_use(slot);
             }
         }
@@ -296,7 +298,7 @@ impl CounterWriter {
 /// A reference to the per-VID counters, passed by value so that loops keep it in registers. Counting is a no-op for the
 /// default value and for index 0 (ports without VIDs).
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct VidCounters<'w>(&'w [VidBlock]);
+pub(crate) struct VidCounters<'w>(&'w [TrafficBlock]);
 
 impl VidCounters<'_> {
     /// Counts received frames.
@@ -318,7 +320,7 @@ impl VidCounters<'_> {
     }
 
     #[inline]
-    fn with(self, index: u32, count: impl FnOnce(&VidBlock)) {
+    fn with(self, index: u32, count: impl FnOnce(&TrafficBlock)) {
         // The slice starts at index 1, so that one bounds check also excludes index 0.
         let at = (index as usize).wrapping_sub(1);
         if at < self.0.len() {
@@ -329,18 +331,18 @@ impl VidCounters<'_> {
 
 impl Pending {
     #[inline]
-    fn publish(&mut self, shared: &super::shared::PortBlock) {
+    fn publish(&mut self, traffic: &TrafficBlock, reasons: &ReasonBlock) {
         self.is_listed = false;
-        shared.rx_frames.add(std::mem::take(&mut self.rx_frames));
-        shared.rx_bytes.add(std::mem::take(&mut self.rx_bytes));
-        shared.tx_frames.add(std::mem::take(&mut self.tx_frames));
-        shared.tx_bytes.add(std::mem::take(&mut self.tx_bytes));
+        traffic.rx_frames.add(std::mem::take(&mut self.rx_frames));
+        traffic.rx_bytes.add(std::mem::take(&mut self.rx_bytes));
+        traffic.tx_frames.add(std::mem::take(&mut self.tx_frames));
+        traffic.tx_bytes.add(std::mem::take(&mut self.tx_bytes));
         if self.has_drops_or_punts {
             self.has_drops_or_punts = false;
-            for (to, from) in shared.drops.iter().zip(&mut self.drops) {
+            for (to, from) in reasons.drops.iter().zip(&mut self.drops) {
                 to.add(u64::from(std::mem::take(from)));
             }
-            for (to, from) in shared.consumed.iter().zip(&mut self.consumed) {
+            for (to, from) in reasons.consumed.iter().zip(&mut self.consumed) {
                 to.add(u64::from(std::mem::take(from)));
             }
         }

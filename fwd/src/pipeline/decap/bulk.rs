@@ -37,12 +37,12 @@ pub(super) fn decap_burst<K: Kernel, F: Frame>(
     scratch: &mut Scratch,
 ) -> Lanes {
     let (underlay, count) = (&image.underlay, frames.len());
-    let (sources, mut rest) = (&underlay.sources, Lanes::all(count));
+    let mut rest = Lanes::all(count);
     for link in underlay.links_on(id).filter(|link| is_classified_to(interface, link)) {
-        rest = rest - Outer::<false, false>(link).recognise(kernel, sources, frames, scratch, rest);
-        rest = rest - Outer::<true, false>(link).recognise(kernel, sources, frames, scratch, rest);
-        rest = rest - Outer::<false, true>(link).recognise(kernel, sources, frames, scratch, rest);
-        rest = rest - Outer::<true, true>(link).recognise(kernel, sources, frames, scratch, rest);
+        rest = rest - Outer::<false, false>(link).recognise(kernel, image, frames, scratch, rest);
+        rest = rest - Outer::<true, false>(link).recognise(kernel, image, frames, scratch, rest);
+        rest = rest - Outer::<false, true>(link).recognise(kernel, image, frames, scratch, rest);
+        rest = rest - Outer::<true, true>(link).recognise(kernel, image, frames, scratch, rest);
     }
     let lanes = Lanes::all(count) - rest;
     if lanes == Lanes::NONE {

@@ -11,7 +11,7 @@ use wire::tunnel::{GRE_ETHERNET, GRE_FLAG_KEY, GRE_HEADER_LEN, VXLAN_FLAG_VNI, V
 
 use crate::checksum;
 use crate::frame::Frame;
-use crate::image::{LinkImage, SourceImage, Sources};
+use crate::image::{Image, LinkImage, SourceImage, Sources};
 use crate::mac::Kernel;
 use crate::pipeline::lanes::Lanes;
 use crate::pipeline::parse::{HEAD, load_le64};
@@ -54,11 +54,12 @@ impl<const IS_V6: bool, const IS_GRE: bool> Outer<'_, IS_V6, IS_GRE> {
     pub(super) fn recognise<K: Kernel, F: Frame>(
         self,
         kernel: K,
-        sources: &Sources,
+        image: &Image,
         frames: &mut [F],
         scratch: &mut Scratch,
         waiting: Lanes,
     ) -> Lanes {
+        let sources = &image.underlay.sources;
         if waiting == Lanes::NONE || !sources.has_format(IS_V6, IS_GRE) {
             return Lanes::NONE;
         }
@@ -73,7 +74,7 @@ impl<const IS_V6: bool, const IS_GRE: bool> Outer<'_, IS_V6, IS_GRE> {
                 #[inline(always)]
                 || self.check_headers(sources, scratch, count),
             );
-        let lanes = Self::find_senders(sources, scratch, count, lanes, start + Self::OVERHEAD);
+        let lanes = Self::find_senders(image, scratch, count, lanes, start + Self::OVERHEAD);
         if IS_GRE {
             return lanes;
         }
@@ -224,12 +225,14 @@ impl<const IS_V6: bool, const IS_GRE: bool> Outer<'_, IS_V6, IS_GRE> {
     /// Returns the lanes whose packets are what their sender should send. `len` is the length of the outer headers.
     #[inline(never)]
     fn find_senders(
-        sources: &Sources,
+        image: &Image,
         scratch: &mut Scratch,
         count: usize,
         lanes: Lanes,
         len: usize,
     ) -> Lanes {
+        let (sources, are_all_up) =
+            (&image.underlay.sources, image.live.underlay.are_all_peers_up());
         lanes.retain_among(
             count,
             #[inline(always)]
@@ -250,7 +253,7 @@ impl<const IS_V6: bool, const IS_GRE: bool> Outer<'_, IS_V6, IS_GRE> {
                 } else {
                     !IS_V6 || udp >> 48 != 0 || source.accepts_zero_checksum
                 };
-                is_allowed && source.state.is_up()
+                is_allowed && (are_all_up || source.state.is_up())
             },
         )
     }
