@@ -29,9 +29,26 @@ pub(crate) struct ClassEntry {
     pub(crate) group: u16,
     /// The mark sent to other hosts with the frame. For a decapsulated frame, the mark that it arrived with.
     pub(crate) mark: Mark,
-    /// 1 for a frame from an isolated port that another host has redirected, else 0. With a `bool`,
-    /// [`wide`](Self::wide) would not compile to two loads.
-    pub(crate) redirects: u8,
+    pub(crate) flags: TunnelFlags,
+}
+
+/// What is known of a decapsulated frame beyond its mark. With `bool`s, [`ClassEntry::wide`] would not compile to two
+/// loads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(transparent)]
+pub(crate) struct TunnelFlags(pub(super) u8);
+
+impl TunnelFlags {
+    pub(crate) const NONE: Self = Self(0);
+    /// The frame is from an isolated port, and another host has redirected it.
+    pub(crate) const REDIRECTED: Self = Self(1);
+    /// The sender is an external VTEP that sends to each host's own address, so a sibling may have a copy.
+    pub(crate) const MAYBE_FLOODED: Self = Self(2);
+
+    #[inline]
+    pub(crate) const fn contains(self, flag: Self) -> bool {
+        self.0 & flag.0 != 0
+    }
 }
 
 const _: () = assert!(size_of::<ClassEntry>() == 16, "four to a cache line");
@@ -47,7 +64,7 @@ impl ClassEntry {
             vid_counter: 0,
             group: 0,
             mark: Mark::NONE,
-            redirects: 0,
+            flags: TunnelFlags::NONE,
         }
     }
 
@@ -70,7 +87,7 @@ impl ClassEntry {
             vid_counter: bridge_port.vid_counter(),
             group,
             mark,
-            redirects: 0,
+            flags: TunnelFlags::NONE,
         }
     }
 
@@ -87,7 +104,7 @@ impl ClassEntry {
             self.vid_counter as u64
                 | (self.group as u64) << 32
                 | (self.mark.0 as u64) << 48
-                | (self.redirects as u64) << 56,
+                | (self.flags.0 as u64) << 56,
         ])
     }
 }
@@ -107,7 +124,7 @@ impl WideClass {
             vid_counter: second as u32,
             group: (second >> 32) as u16,
             mark: Mark((second >> 48) as u8),
-            redirects: (second >> 56) as u8,
+            flags: TunnelFlags((second >> 56) as u8),
         }
     }
 

@@ -47,7 +47,9 @@ use crate::storm::StormImage;
 
 pub(crate) use bridge_port::{BridgePortImage, Push, WideBridgePort};
 pub use build::ImageParts;
-pub(crate) use class::{BridgePortRange, ClassEntry, ClassKind, ClassTable, ClassWord, WideClass};
+pub(crate) use class::{
+    BridgePortRange, ClassEntry, ClassKind, ClassTable, ClassWord, TunnelFlags, WideClass,
+};
 pub use error::ImageError;
 pub(crate) use flood::FloodList;
 pub(crate) use lag::{LagImage, LagMemberImage};
@@ -385,7 +387,7 @@ impl Image {
     /// Splits [`Mark::ISOLATED_REDIRECTED`] into its two meanings, so that split horizon needs to know only one mark.
     pub(crate) fn decode_isolation(&self, class: ClassEntry) -> ClassEntry {
         if class.mark == Mark::ISOLATED_REDIRECTED && self.fid(class.word.fid()).has_isolation {
-            ClassEntry { mark: Mark::ISOLATED, redirects: 1, ..class }
+            ClassEntry { mark: Mark::ISOLATED, flags: TunnelFlags::REDIRECTED, ..class }
         } else {
             class
         }

@@ -28,7 +28,7 @@ use super::lag::Lags;
 use super::rows::Rows;
 use super::{
     BridgePortImage, BridgePortRange, ClassEntry, ClassWord, FidImage, Image, ImageError,
-    InterfaceImage, Push, ReservedImage,
+    InterfaceImage, Push, ReservedImage, TunnelFlags,
 };
 use crate::counters::PortSlot;
 
@@ -149,7 +149,7 @@ impl VniImage {
             vid_counter: 0,
             group: bridge_model::compile::TUNNEL_GROUP,
             mark: Mark::NONE,
-            redirects: 0,
+            flags: TunnelFlags::NONE,
         }
     }
 }

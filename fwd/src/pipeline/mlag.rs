@@ -11,18 +11,20 @@ use super::parse::Parsed;
 use super::scratch::{Action, Scratch};
 use crate::duplicates::{self, Arrival, Path};
 use crate::frame::{BURST, Frame};
-use crate::image::{ClassEntry, Image};
+use crate::image::{ClassEntry, Image, TunnelFlags};
 use crate::mac::Kernel;
 
 /// Returns the path of a unicast frame that a VTEP may have flooded.
 #[inline]
 fn path_of(image: &Image, parsed: &Parsed) -> Option<Path> {
     let class = &parsed.class;
-    let from = image.bridge_port(class.bridge_ports, class.word.bridge_port())?;
-    let (sender, _) = image.peer(from).filter(|_| !parsed.is_group())?;
     match class.mark {
-        Mark::REDIRECTED => Some(Path::through(from.as_tunnel().0)),
-        Mark::NONE if !sender.is_host() && sender.anycast.is_none() => Some(Path::DIRECT),
+        _ if parsed.is_group() => None,
+        Mark::NONE => class.flags.contains(TunnelFlags::MAYBE_FLOODED).then_some(Path::DIRECT),
+        Mark::REDIRECTED => {
+            let from = image.bridge_port(class.bridge_ports, class.word.bridge_port())?;
+            image.peer(from).map(|_| Path::through(from.as_tunnel().0))
+        }
         _ => None,
     }
 }

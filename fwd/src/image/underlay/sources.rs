@@ -10,7 +10,7 @@ use wire::tunnel::Mark;
 
 use super::{first_slot, slot_count};
 use crate::counters::PortSlot;
-use crate::image::PeerImage;
+use crate::image::{PeerImage, TunnelFlags};
 use crate::underlay::AtomicPeer;
 
 /// The ingress side of a peer.
@@ -32,8 +32,8 @@ pub(crate) struct SourceImage {
 
 const _: () = assert!(size_of::<Option<SourceImage>>() == 64, "one cache line");
 
-/// The sending peer's number, counter slot and mark rules, in one word for vector code: `0:16 | fixed mark:8 | valid
-/// bits of a received mark:8 | counter slot:16 | peer number:16`.
+/// The sending peer's number, counter slot and mark rules, in one word for vector code: `0:8 | flags:8 | fixed
+/// mark:8 | valid bits of a received mark:8 | counter slot:16 | peer number:16`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Sender(pub(crate) u64);
 
@@ -53,6 +53,12 @@ impl Sender {
     #[inline(always)]
     pub(crate) const fn is_host(self) -> bool {
         self.0 >> 32 & 0xff != 0
+    }
+
+    /// The flags of all the peer's frames.
+    #[inline(always)]
+    pub(crate) const fn flags(self) -> TunnelFlags {
+        TunnelFlags((self.0 >> 48 & 0xff) as u8)
     }
 
     /// Returns the mark of a frame that came with `received` beside the VNI. All frames of an external VTEP get the
@@ -163,7 +169,12 @@ fn source(number: u16, table: &PeerTable, peer: &PeerImage) -> SourceImage {
         SendsTo::All => (0, Mark::NONE.flooded()),
         _ => (0, Mark::NONE),
     };
-    let marks = u64::from(fixed.0) << 40 | valid_bits << 32;
+    let flags = if table.is_host || peer.anycast.is_some() {
+        TunnelFlags::NONE
+    } else {
+        TunnelFlags::MAYBE_FLOODED
+    };
+    let marks = u64::from(flags.0) << 48 | u64::from(fixed.0) << 40 | valid_bits << 32;
     SourceImage {
         state: Arc::clone(&peer.state),
         addresses: words(table.remote, table.local),

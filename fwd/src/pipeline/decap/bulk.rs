@@ -89,7 +89,8 @@ fn parse_inner(underlay: &UnderlayImage, scratch: &mut Scratch, count: usize) ->
             scratch.destination_macs[index] = inner.dst;
             scratch.rx_metas[index] =
                 RxMeta::from_tag(scratch.lens[index], None).for_port(sender.slot());
-            let class = ClassEntry { group: TUNNEL_GROUP, mark, ..ClassEntry::NONE };
+            let class =
+                ClassEntry { group: TUNNEL_GROUP, mark, flags: sender.flags(), ..ClassEntry::NONE };
             scratch.classes.0[1][index] = class.wide().0[1];
             scratch.words[BRIDGE][index] = vnis(tunnel.swap_bytes() >> 8).0;
             scratch.words[COLUMN][index] = columns.of(sender.peer(), mark);

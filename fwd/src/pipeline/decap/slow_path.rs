@@ -357,7 +357,7 @@ fn resolve_bridge(
     let (peer, mark) = (from.peer(), from.mark(inner.mark));
     let bridge_port = underlay.bridge_port(vni, underlay.columns.of(peer, mark));
     let bridge_port = bridge_port.ok_or(DropReason::VtepUnknown)?;
-    let class = ClassEntry { mark, ..vni.class(bridge_port) };
+    let class = ClassEntry { mark, flags: from.flags(), ..vni.class(bridge_port) };
     Ok(Tunnelled { peer, slot: from.slot(), vni: *vni, class, start, end, ecn })
 }
 

@@ -11,7 +11,7 @@ use wire::tunnel::Mark;
 
 use super::{Delivery, Egress, Ingress, Outgoing};
 use crate::frame::{Frame, Io};
-use crate::image::{BridgePortImage, ClassEntry, Image};
+use crate::image::{BridgePortImage, ClassEntry, Image, TunnelFlags};
 use crate::mac::Scalar;
 use crate::pipeline::parse::Parsed;
 
@@ -27,7 +27,10 @@ pub(crate) fn redirect_target<'i>(
     }
     let mark = match class.mark {
         Mark::NONE => Mark::REDIRECTED,
-        Mark::ISOLATED if class.redirects == 0 && image.fid(class.word.fid()).has_isolation => {
+        Mark::ISOLATED
+            if !class.flags.contains(TunnelFlags::REDIRECTED)
+                && image.fid(class.word.fid()).has_isolation =>
+        {
             Mark::ISOLATED_REDIRECTED
         }
         _ => return None,
@@ -67,7 +70,8 @@ pub(crate) fn siblings<'i>(
 impl Parsed {
     /// Whether another host redirected the frame, so that its source must not be learned.
     pub(crate) fn is_redirected(&self) -> bool {
-        self.class.mark.is_redirected() && !self.is_tentative() || self.class.redirects != 0
+        self.class.mark.is_redirected() && !self.is_tentative()
+            || self.class.flags.contains(TunnelFlags::REDIRECTED)
     }
 
     /// Whether the frame is a [tentative](Mark::TENTATIVE) announcement.
