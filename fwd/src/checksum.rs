@@ -9,17 +9,19 @@ mod x86;
 
 use wire::ip::PROTOCOL_UDP;
 
+use crate::isa::CacheLines;
 use crate::mac::{Kernel, Scalar};
 
 /// The part of a [`Kernel`] that sums words. Sealed: other crates cannot name it.
 pub trait Sum {
+    /// A vector kernel calls `each_line` about once for each cache line.
     #[doc(hidden)]
-    fn sum(self, bytes: &[u8]) -> u64;
+    fn sum(self, bytes: &[u8], each_line: impl FnMut()) -> u64;
 }
 
 impl Sum for Scalar {
     #[inline(always)]
-    fn sum(self, bytes: &[u8]) -> u64 {
+    fn sum(self, bytes: &[u8], _: impl FnMut()) -> u64 {
         let (words, rest) = bytes.as_chunks();
         let last = rest.iter().rev().fold(0, |word, byte| word << 8 | u64::from(*byte));
         // 2^16 is 1 in one's complement arithmetic, so wider words give the same sum.
@@ -30,7 +32,25 @@ impl Sum for Scalar {
 /// Returns the unfolded sum of at most 64 KiB. It is below 2^48, so several can be added.
 #[inline(always)]
 pub(crate) fn sum<K: Kernel>(kernel: K, bytes: &[u8]) -> u64 {
-    kernel.sum(bytes)
+    kernel.sum(bytes, || ())
+}
+
+/// Like [`sum`], and meanwhile prefetches a payload that will be summed later. A loop that only prefetches would stall
+/// as long as the loads do.
+#[inline(always)]
+pub(crate) fn sum_and_prefetch<K: Kernel>(
+    kernel: K,
+    bytes: &[u8],
+    later: Option<CacheLines>,
+) -> u64 {
+    let Some(mut later) = later else { return sum(kernel, bytes) };
+    let sum = kernel.sum(
+        bytes,
+        #[inline(always)]
+        || later.prefetch_one(),
+    );
+    later.prefetch_rest();
+    sum
 }
 
 /// Returns the sum of a UDP pseudo header's protocol and length. Shifting a one's complement sum by a byte swaps its
@@ -55,15 +75,6 @@ pub(crate) const fn is_correct(sum: u64) -> bool {
     sum.is_multiple_of(0xffff)
 }
 
-/// Prefetches the cache lines of `bytes`, ahead of its [`sum`].
-#[inline(always)]
-pub(crate) fn prefetch(bytes: &[u8]) {
-    #[cfg(all(target_arch = "x86_64", not(loom), not(miri)))]
-    x86::prefetch(bytes);
-    #[cfg(not(all(target_arch = "x86_64", not(loom), not(miri))))]
-    let _ = bytes;
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -75,7 +86,9 @@ mod tests {
         type Output = u64;
 
         fn run<K: Kernel>(self, kernel: K) -> u64 {
-            sum(kernel, self.0)
+            let sum = sum(kernel, self.0);
+            assert_eq!(sum_and_prefetch(kernel, self.0, CacheLines::of(&[0; 500])), sum);
+            sum
         }
     }
 

@@ -29,3 +29,33 @@ pub(crate) fn prefetch_header_room(frame: &[u8]) {
     #[cfg(not(all(target_arch = "x86_64", not(loom), not(miri))))]
     let _ = frame;
 }
+
+/// Memory that is still to be prefetched. It borrows nothing, since its addresses are never dereferenced.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CacheLines {
+    next: *const u8,
+    last: *const u8,
+}
+
+impl CacheLines {
+    const LEN: usize = 64;
+
+    #[inline]
+    pub(crate) fn of(bytes: &[u8]) -> Option<Self> {
+        Some(Self { next: bytes.as_ptr(), last: bytes.last()? })
+    }
+
+    /// Prefetches the next line. Past the end it repeats the last one, which is cheaper than a branch.
+    #[inline]
+    pub(crate) fn prefetch_one(&mut self) {
+        crate::mac::prefetch(self.next.min(self.last));
+        self.next = self.next.wrapping_add(Self::LEN);
+    }
+
+    #[inline]
+    pub(crate) fn prefetch_rest(mut self) {
+        while self.next <= self.last {
+            self.prefetch_one();
+        }
+    }
+}

@@ -1,18 +1,17 @@
 //! The sum in AVX2: three instructions for 32 bytes. The AVX-512 kernel uses it too, since the cache is the limit.
-#![allow(unsafe_code, reason = "prefetch and calls across target features have no safe form")]
+#![allow(unsafe_code, reason = "loads and calls across target features have no safe form")]
 
 use std::arch::asm;
 use std::arch::x86_64::{
-    __m256i, _MM_HINT_T0, _mm_add_epi32, _mm_cvtsi128_si32, _mm_prefetch, _mm_shuffle_epi32,
-    _mm256_add_epi32, _mm256_castsi256_si128, _mm256_extracti128_si256, _mm256_loadu_si256,
-    _mm256_madd_epi16, _mm256_set1_epi16, _mm256_shuffle_epi8, _mm256_xor_si256,
+    __m256i, _mm_add_epi32, _mm_cvtsi128_si32, _mm_shuffle_epi32, _mm256_add_epi32,
+    _mm256_castsi256_si128, _mm256_extracti128_si256, _mm256_loadu_si256, _mm256_madd_epi16,
+    _mm256_set1_epi16, _mm256_shuffle_epi8, _mm256_xor_si256,
 };
 
 use super::Sum;
 use crate::mac::{Avx2, Avx512, Scalar};
 
 const VECTOR: usize = 32;
-const CACHE_LINE: usize = 64;
 
 /// Row `n` keeps the last `n + 1` bytes of a vector and clears the others. If that number is odd, the vector began in
 /// the middle of a word, so the row also swaps the bytes of each word.
@@ -33,23 +32,23 @@ const TAILS: &[__m256i; VECTOR] = &{
 
 impl Sum for Avx2 {
     #[inline(always)]
-    fn sum(self, bytes: &[u8]) -> u64 {
+    fn sum(self, bytes: &[u8], each_line: impl FnMut()) -> u64 {
         // SAFETY: `self` proves that the processor has AVX2.
-        unsafe { sum(bytes) }
+        unsafe { sum(bytes, each_line) }
     }
 }
 
 impl Sum for Avx512 {
     #[inline(always)]
-    fn sum(self, bytes: &[u8]) -> u64 {
+    fn sum(self, bytes: &[u8], each_line: impl FnMut()) -> u64 {
         // SAFETY: `self` proves that the processor has AVX2.
-        unsafe { sum(bytes) }
+        unsafe { sum(bytes, each_line) }
     }
 }
 
 #[inline]
 #[target_feature(enable = "avx2")]
-fn sum(bytes: &[u8]) -> u64 {
+fn sum(bytes: &[u8], mut each_line: impl FnMut()) -> u64 {
     if bytes.len() <= VECTOR {
         return sum_short(bytes);
     }
@@ -65,6 +64,7 @@ fn sum(bytes: &[u8]) -> u64 {
     }
     let mut at = 2 * VECTOR;
     while at < whole {
+        each_line();
         let both = _mm256_add_epi32(add_pairs(load(at - VECTOR)), add_pairs(load(at)));
         sums = _mm256_add_epi32(sums, both);
         at += 2 * VECTOR;
@@ -80,7 +80,7 @@ fn sum(bytes: &[u8]) -> u64 {
 
 #[cold]
 fn sum_short(bytes: &[u8]) -> u64 {
-    Scalar.sum(bytes)
+    super::sum(Scalar, bytes)
 }
 
 /// Adds neighbouring words into 32-bit lanes. The instruction takes signed words, so each counts 0x8000 less.
@@ -88,14 +88,4 @@ fn sum_short(bytes: &[u8]) -> u64 {
 #[target_feature(enable = "avx2")]
 fn add_pairs(words: __m256i) -> __m256i {
     _mm256_madd_epi16(_mm256_xor_si256(words, _mm256_set1_epi16(i16::MIN)), _mm256_set1_epi16(1))
-}
-
-#[inline(always)]
-pub(super) fn prefetch(bytes: &[u8]) {
-    let mut at = 0;
-    while at < bytes.len() {
-        // SAFETY: a prefetch is a hint that neither faults nor changes memory. SSE is part of x86_64.
-        unsafe { _mm_prefetch::<_MM_HINT_T0>(bytes.as_ptr().wrapping_add(at).cast()) }
-        at += CACHE_LINE;
-    }
 }

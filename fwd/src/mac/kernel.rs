@@ -178,13 +178,13 @@ impl Kernel for Scalar {
 
 /// Prefetches the first cache line of a value.
 #[inline(always)]
-pub(crate) fn prefetch<T>(value: &T) {
+pub(crate) fn prefetch<T>(value: *const T) {
     #[cfg(all(target_arch = "x86_64", not(loom), not(miri)))]
     {
         use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
         // SAFETY: a prefetch is a hint; it neither faults nor accesses memory as far as the program
-        // can tell, and the address is that of a live value. SSE is part of x86_64.
-        unsafe { _mm_prefetch::<_MM_HINT_T0>(std::ptr::from_ref(value).cast()) }
+        // can tell, whatever the address. SSE is part of x86_64.
+        unsafe { _mm_prefetch::<_MM_HINT_T0>(value.cast()) }
     }
     #[cfg(not(all(target_arch = "x86_64", not(loom), not(miri))))]
     let _ = value;

@@ -12,6 +12,7 @@ use wire::tunnel::{GRE_ETHERNET, GRE_FLAG_KEY, GRE_HEADER_LEN, VXLAN_FLAG_VNI, V
 use crate::checksum;
 use crate::frame::Frame;
 use crate::image::{Image, LinkImage, SourceImage, Sources};
+use crate::isa::CacheLines;
 use crate::mac::Kernel;
 use crate::pipeline::lanes::Lanes;
 use crate::pipeline::parse::{HEAD, load_le64};
@@ -89,8 +90,9 @@ impl<const IS_V6: bool, const IS_GRE: bool> Outer<'_, IS_V6, IS_GRE> {
             summed,
             |frame| !frame.is_checksum_verified(),
             #[inline(always)]
-            move |frame| {
-                frame.is_checksum_verified() || Self::is_checksum_correct(kernel, frame, start)
+            move |frame, later| {
+                frame.is_checksum_verified()
+                    || Self::is_checksum_correct(kernel, frame, start, later)
             },
         );
         lanes - (summed - correct)
@@ -260,12 +262,17 @@ impl<const IS_V6: bool, const IS_GRE: bool> Outer<'_, IS_V6, IS_GRE> {
 
     /// Whether the frame's UDP checksum is correct.
     #[inline(always)]
-    fn is_checksum_correct<K: Kernel, F: Frame>(kernel: K, frame: &F, ip_start: usize) -> bool {
+    fn is_checksum_correct<K: Kernel, F: Frame>(
+        kernel: K,
+        frame: &F,
+        ip_start: usize,
+        later: Option<CacheLines>,
+    ) -> bool {
         // The addresses of the pseudo header directly precede the datagram, so one sum covers both.
         let Some(bytes) = frame.bytes().get(ip_start + Self::ADDRESSES_AT..) else { return false };
         let datagram_len = bytes.len().wrapping_sub(8 * Self::ADDRESS_WORDS);
         let pseudo = checksum::protocol_and_length(datagram_len);
-        checksum::is_correct(checksum::sum(kernel, bytes).wrapping_add(pseudo))
+        checksum::is_correct(checksum::sum_and_prefetch(kernel, bytes, later).wrapping_add(pseudo))
     }
 }
 

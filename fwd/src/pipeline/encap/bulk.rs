@@ -11,7 +11,7 @@ use wire::ethernet::MIN_FRAME_LEN;
 use super::flow::hash_flows;
 use super::headers::{Route, clamp_inner_mss, pad};
 use super::udp_checksum;
-use crate::checksum::sum;
+use crate::checksum::sum_and_prefetch;
 use crate::counters::{PortSlot, TxMeta};
 use crate::frame::{BURST, Frame, TaggedBytes};
 use crate::image::{BridgePortImage, Format, Image, PathImage, PeerImage};
@@ -230,20 +230,15 @@ fn checksum_each<K: Kernel, F: Frame>(
         lanes,
         |_| true,
         #[inline(always)]
-        move |frame| {
-            compute_checksum(kernel, frame, format);
+        move |frame, later| {
+            udp_checksum::compute(
+                frame,
+                format,
+                #[inline(always)]
+                |bytes| sum_and_prefetch(kernel, bytes, later),
+            );
             true
         },
-    );
-}
-
-#[inline(always)]
-fn compute_checksum<K: Kernel, F: Frame>(kernel: K, frame: &mut F, format: Format) {
-    udp_checksum::compute(
-        frame,
-        format,
-        #[inline(always)]
-        |bytes| sum(kernel, bytes),
     );
 }
 
