@@ -9,8 +9,8 @@ use super::age::Clock;
 use super::bucket::Bucket;
 use super::kernel::{self, BucketRef, Kernel};
 use super::memory::Lines;
-use super::permute::Seed;
-use super::table::{Hashed, Hit};
+use super::permute::{Seed, two_rounds};
+use super::table::{Hashed, Hit, plain_key};
 use super::word::{ALTERNATE, Word};
 use crate::sync::{Ordering, fence};
 
@@ -54,10 +54,16 @@ pub(crate) struct KeyHasher {
 }
 
 impl KeyHasher {
-    /// Hashes a MAC and its learning domain into a lookup key.
+    /// The first half of [`MacTable::hash`](super::MacTable::hash).
     #[inline(always)]
-    pub(crate) fn hash(&self, fid: Fid, mac: u64) -> Hashed {
-        Hashed::new(&self.seed, fid, mac)
+    pub(crate) fn begin(&self, fid: Fid, mac: u64) -> u64 {
+        two_rounds::<0>(&self.seed, plain_key(fid, mac))
+    }
+
+    /// Completes what [`begin`](Self::begin) has returned.
+    #[inline(always)]
+    pub(crate) fn finish(&self, begun: u64) -> Hashed {
+        Hashed(two_rounds::<2>(&self.seed, begun))
     }
 
     /// Returns the bridge port number in `candidate`, from the home bucket of `key`, or the unused number 0 if it is

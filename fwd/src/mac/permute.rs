@@ -90,12 +90,15 @@ const LOW: u64 = 0xffff_ffff;
 #[inline(always)]
 #[expect(clippy::inline_always, reason = "the per-packet hash, called in vectorised loops")]
 pub(super) const fn permute(seed: &Seed, key: u64) -> u64 {
-    let [k1, k2, k3, k4] = seed.0;
-    let (left, right) = (key >> 32, key);
-    let left = left ^ round(k1, right);
-    let right = right ^ round(k2, left);
-    let left = left ^ round(k3, right);
-    let right = right ^ round(k4, left);
+    two_rounds::<2>(seed, two_rounds::<0>(seed, key))
+}
+
+/// Runs one half of [`permute`], from round `FIRST` on.
+#[inline(always)]
+#[expect(clippy::inline_always, reason = "the per-packet hash, called in vectorised loops")]
+pub(super) const fn two_rounds<const FIRST: usize>(seed: &Seed, word: u64) -> u64 {
+    let left = (word >> 32) ^ round(seed.0[FIRST], word);
+    let right = word ^ round(seed.0[FIRST + 1], left);
     left << 32 | right & LOW
 }
 

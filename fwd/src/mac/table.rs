@@ -19,17 +19,17 @@ pub(super) const SLOTS_PER_BUCKET: usize = 7;
 const MAC_BITS: u32 = 48;
 const MAC_MASK: u64 = (1 << MAC_BITS) - 1;
 
+/// Returns the key of a MAC, before it is permuted.
+#[inline]
+pub(super) fn plain_key(fid: Fid, mac: u64) -> u64 {
+    u64::from(fid.0) << MAC_BITS | mac & MAC_MASK
+}
+
 /// A permuted key, the input of a lookup. Valid for the table that hashed it and for the tables that it grows into.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Hashed(pub(super) u64);
 
 impl Hashed {
-    #[inline(always)]
-    #[expect(clippy::inline_always, reason = "vectorised in the caller's loop")]
-    pub(super) fn new(seed: &Seed, fid: Fid, mac: u64) -> Self {
-        Self(permute::permute(seed, u64::from(fid.0) << MAC_BITS | mac & MAC_MASK))
-    }
-
     /// Selects one of the sixteen overflow counters in the key's home bucket.
     #[inline]
     pub(super) fn class(self) -> u32 {
@@ -109,7 +109,7 @@ impl MacTable {
     /// [`MacAddr::to_u64`](bridge_model::types::MacAddr::to_u64).
     #[inline]
     pub fn hash(&self, fid: Fid, mac: u64) -> Hashed {
-        Hashed::new(&self.seed, fid, mac)
+        Hashed(permute::permute(&self.seed, plain_key(fid, mac)))
     }
 
     /// Returns a by-value hasher for the loop that hashes a burst.

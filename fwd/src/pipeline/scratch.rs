@@ -101,8 +101,9 @@ const WORDS: usize = 14;
 #[derive(Debug)]
 #[repr(C, align(64))]
 pub(super) struct Scratch {
-    /// Raw header words of the frames; `lens` holds their lengths, and in stage 5 the inner lengths of tunnel frames.
+    /// Values that do not outlive a stage, such as raw header words.
     pub(super) words: [[u64; BURST]; WORDS],
+    /// The lengths of the frames; in stage 5, the inner lengths of tunnel frames.
     pub(super) lens: [u64; BURST],
     pub(super) selectors: [Selector; BURST],
     pub(super) actions: [Action; BURST],

@@ -48,13 +48,23 @@ pub(super) fn probe_burst<K: Kernel, I: Io>(
 #[inline(always)]
 fn hash_keys<'t>(table: &'t MacTable, scratch: &mut Scratch, homes: &mut Homes<'t>, count: usize) {
     let (hasher, buckets) = (table.hasher(), table.homes());
+    // In one loop, the multiplications form a chain so long that the processor hardly overlaps the iterations.
+    for_lanes(
+        count,
+        #[inline(always)]
+        |index| {
+            let fid = scratch.class(index).entry().word.fid();
+            scratch.words[SOURCE][index] = hasher.begin(fid, scratch.source_macs[index]);
+            scratch.words[DESTINATION][index] = hasher.begin(fid, scratch.destination_macs[index]);
+        },
+    );
     for_lanes(
         count,
         #[inline(always)]
         |index| {
             let word = scratch.class(index).entry().word;
-            let source = hasher.hash(word.fid(), scratch.source_macs[index]);
-            let destination = hasher.hash(word.fid(), scratch.destination_macs[index]);
+            let source = hasher.finish(scratch.words[SOURCE][index]);
+            let destination = hasher.finish(scratch.words[DESTINATION][index]);
             scratch.keys[SOURCE][index] = source;
             scratch.keys[DESTINATION][index] = destination;
             scratch.fresh_entries[index] =
