@@ -81,6 +81,14 @@ const fn mix(one: u64, other: u64) -> u64 {
     product as u64 ^ (product >> 64) as u64
 }
 
+/// How many workers use a filter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Workers {
+    /// Nothing races, so a slot needs no locked instruction.
+    One,
+    Several,
+}
+
 /// A direct-mapped table of recent frames. A frame touches one slot: `fingerprint:32 | period:16 | paths:16`.
 #[derive(Debug)]
 pub(crate) struct DuplicateFilter(Box<[AtomicU64]>);
@@ -101,7 +109,7 @@ impl DuplicateFilter {
 
     /// Records a frame, and returns whether it has just arrived by another path.
     #[inline]
-    pub(crate) fn is_copy(&self, arrival: Arrival, period: u16) -> bool {
+    pub(crate) fn is_copy(&self, arrival: Arrival, period: u16, workers: Workers) -> bool {
         let (fingerprint, path) = (arrival.0 >> 32, arrival.0 & 0xffff);
         let Some(slot) = self.0.get(arrival.slot()) else { return false };
         let is_original = |word: u64| {
@@ -110,16 +118,40 @@ impl DuplicateFilter {
             word >> 32 == fingerprint && matches!(age, 0 | 1 | u16::MAX) && word & path == 0
         };
         let new = fingerprint << 32 | u64::from(period) << 16;
-        let next = |word| Some(path | if is_original(word) { word } else { new });
-        slot.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next).is_ok_and(is_original)
+        let next = |word| path | if is_original(word) { word } else { new };
+        if workers == Workers::Several {
+            return slot
+                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |word| Some(next(word)))
+                .is_ok_and(is_original);
+        }
+        let word = slot.load(Ordering::Relaxed);
+        slot.store(next(word), Ordering::Relaxed);
+        is_original(word)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
+    use std::sync::Barrier;
 
     use super::*;
+
+    #[test]
+    fn of_the_copies_that_workers_race_for_exactly_one_passes() {
+        let (filter, start) = (DuplicateFilter::default(), Barrier::new(2));
+        let passed = |Path(path)| {
+            start.wait();
+            // One frame for each slot, so that none displaces another.
+            let arrivals = (0..=0xffff).map(|slot| Arrival(1 << 32 | slot << 16 | u64::from(path)));
+            arrivals.map(|one| !filter.is_copy(one, 0, Workers::Several)).collect::<Vec<_>>()
+        };
+        let (direct, redirected) = std::thread::scope(|scope| {
+            let other = scope.spawn(|| passed(Path::through(0)));
+            (passed(Path::DIRECT), other.join().unwrap())
+        });
+        assert!(direct.iter().zip(&redirected).all(|(one, other)| one != other));
+    }
 
     #[test]
     fn every_compared_bit_the_length_and_the_domain_change_the_fingerprint() {

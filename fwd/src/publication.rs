@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bridge_model::types::Epoch;
 use rtrb::{Consumer, Producer, RingBuffer};
 
+use crate::duplicates::Workers;
 use crate::image::Image;
 use crate::storm::StormBuckets;
 
@@ -56,6 +57,8 @@ pub struct ImageReceiver {
     returning: Producer<Box<Installed>>,
     applied: Arc<AtomicU64>,
     pub(crate) current: Box<Installed>,
+    /// How many workers share the images.
+    pub(crate) workers: Workers,
 }
 
 /// Creates the publisher and one receiver for each of `workers` workers, all starting with the image `first`.
@@ -72,7 +75,8 @@ pub fn publication(workers: usize, first: &Arc<Image>) -> (Publisher, Vec<ImageR
             outstanding: 1,
             waiting: None,
         };
-        (mailbox, ImageReceiver { incoming, returning, applied, current })
+        let workers = if workers == 1 { Workers::One } else { Workers::Several };
+        (mailbox, ImageReceiver { incoming, returning, applied, current, workers })
     });
     let (mailboxes, receivers) = ends.unzip();
     (Publisher { mailboxes, published: first.epoch() }, receivers)

@@ -15,11 +15,11 @@ use crate::image::{BridgePortImage, ClassEntry, Image, InterfaceImage};
 use crate::live::Lease;
 use crate::mac::{Burst, Kernel};
 use crate::pause::Pause;
-use crate::publication::Installed;
+use crate::publication::{ImageReceiver, Installed};
 
 /// One burst and the worker state needed to process it.
 pub(super) struct BurstJob<'w, I: Io> {
-    pub(super) installed: &'w mut Installed,
+    pub(super) receiver: &'w mut ImageReceiver,
     pub(super) learn: &'w mut LearnSender,
     pub(super) punt: &'w mut Punt,
     pub(super) egress: &'w mut Egress<I::Frame>,
@@ -37,8 +37,8 @@ impl<I: Io> Burst for BurstJob<'_, I> {
     #[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
     #[expect(clippy::too_many_lines, reason = "the stages in order, with their early exits")]
     fn run<K: Kernel>(self, kernel: K) -> Pause {
-        let Self { installed, learn, punt, egress, scratch, io, interface: id, frames, now } = self;
-        let Installed { image, storm } = installed;
+        let Self { receiver, learn, punt, egress, scratch, io, interface: id, frames, now } = self;
+        let Installed { image, storm } = &mut *receiver.current;
         let image: &Image = image;
         let lease = egress.deadline.check_ingress(id, now);
         let interface = image.ingress(id, lease);
@@ -109,7 +109,9 @@ impl<I: Io> Burst for BurstJob<'_, I> {
                 egress.release_ahead_of(io, image, scratch, count, now);
             }
             if tunnelled != Lanes::NONE {
-                known = known - mlag::merge_copies(kernel, image, frames, scratch, tunnelled, now);
+                let workers = receiver.workers;
+                known = known
+                    - mlag::merge_copies(kernel, image, frames, scratch, tunnelled, workers, now);
             }
             if refused | policed.limited != Lanes::NONE {
                 counted = egress.count_storm_drops(frames, scratch, refused, &ingress);

@@ -9,7 +9,7 @@ use wire::tunnel::Mark;
 use super::lanes::Lanes;
 use super::parse::Parsed;
 use super::scratch::{Action, Scratch};
-use crate::duplicates::{self, Arrival, Path};
+use crate::duplicates::{self, Arrival, Path, Workers};
 use crate::frame::{BURST, Frame};
 use crate::image::{ClassEntry, Image, TunnelFlags};
 use crate::mac::Kernel;
@@ -58,6 +58,7 @@ pub(super) fn merge_copies<K: Kernel, F: Frame>(
     frames: &[F],
     scratch: &mut Scratch,
     lanes: Lanes,
+    workers: Workers,
     now: u64,
 ) -> Lanes {
     let (filter, mut changed) = (&image.live.duplicates, Lanes::NONE);
@@ -101,7 +102,8 @@ pub(super) fn merge_copies<K: Kernel, F: Frame>(
         },
     );
     let period = duplicates::period(now, image.ticks_per_second);
-    let copies = entering - entering.retain(|index| !filter.is_copy(arrivals[index], period));
+    let copies =
+        entering - entering.retain(|index| !filter.is_copy(arrivals[index], period, workers));
     for index in copies.indices() {
         scratch.actions[index] = Action::drop(DropReason::MlagCopy);
     }

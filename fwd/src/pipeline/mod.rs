@@ -215,7 +215,7 @@ impl<F: Frame> Worker<F> {
         }
         let count = frames.len();
         let job = BurstJob {
-            installed: &mut self.receiver.current,
+            receiver: &mut self.receiver,
             learn: &mut self.learn,
             punt: &mut self.punt,
             egress: &mut self.egress,
