@@ -4,7 +4,7 @@
 //! loop that only prefetches therefore stalls as long as the loads would. Called from a loop that computes, the same
 //! prefetches overlap with its work.
 
-use super::buffers::{CACHE_LINE, FRAME_OFFSET, prefetch, prefetch_to_write};
+use super::buffers::{CACHE_LINE, prefetch, prefetch_to_write};
 use crate::queue::BURST;
 use std::ptr::without_provenance;
 
@@ -33,7 +33,6 @@ impl Lookahead {
         if self.is_in_place {
             prefetch_to_write(frame);
             prefetch_to_write(frame.wrapping_offset(self.other_line));
-            prefetch_to_write(frame.wrapping_sub(FRAME_OFFSET));
         } else {
             prefetch(frame);
             prefetch(frame.wrapping_offset(self.other_line));

@@ -106,6 +106,8 @@ impl ZeroCopy {
             let (frame, (flags, len)) = (frame_of(buffer), slot.flags_and_len());
             prefetch_to_write(frame);
             prefetch_to_write(frame.wrapping_offset(other_line));
+            // Stores retire in order, so those of `set_frame` would wait for one miss after the other.
+            prefetch_to_write(buffer.cast());
             if flags & Descriptor::NEXT != 0 || len > room {
                 break;
             }
