@@ -169,7 +169,7 @@ impl Loop {
             let has_frames = hold.poll(is_held, || queue.receive(&mut burst) > 0);
             if has_frames {
                 let is_tunnelled = self.worker.has_underlay(*interface);
-                let other_line = if is_tunnelled { OtherLine::Next } else { OtherLine::Previous };
+                let other_line = if is_tunnelled { OtherLine::Next } else { OtherLine::None };
                 queue.look_ahead(&mut self.io.lookahead, other_line);
             }
             if has_frames && queue.is_vhost() {

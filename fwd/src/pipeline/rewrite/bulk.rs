@@ -12,6 +12,7 @@ use super::{TagChange, retag};
 use crate::counters::{PortSlot, TxMeta};
 use crate::frame::{BURST, Frame};
 use crate::image::{BridgePortImage, Image, LagImage, Push};
+use crate::isa::prefetch_to_write;
 use crate::mac::Kernel;
 use crate::pipeline::egress::{len_u16, retag_burst};
 use crate::pipeline::encap::{encap_burst, hash_flows};
@@ -124,6 +125,7 @@ fn retag_all<F: Frame, const POP: usize, const PUSH: usize>(
             }
             scratch.tx_metas[index] = TxMeta::new(to.counters(), len_u16(frame));
             if let Some(head) = frame.bytes_mut().first_chunk_mut::<{ ADDRESSES_LEN + TAG_LEN }>() {
+                prefetch_to_write(head);
                 head.copy_within(TAG_LEN - POP.., 0);
                 head[ADDRESSES_LEN..]
                     .copy_from_slice(&scratch.tags[index].to_le_bytes()[..TAG_LEN]);

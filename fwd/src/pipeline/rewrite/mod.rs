@@ -6,6 +6,7 @@ use wire::ethernet::{ADDRESSES_LEN, HEADER_LEN, MAX_TAGS, MIN_FRAME_LEN, TAG_LEN
 
 use crate::frame::Frame;
 use crate::image::{BridgePortImage, Push};
+use crate::isa::prefetch_to_write;
 
 pub(super) use bulk::{rewrite_burst, rewrite_burst_for_lag};
 
@@ -93,6 +94,7 @@ pub(super) fn retag<F: Frame>(frame: &mut F, change: TagChange, tci: u16, push: 
                 return false;
             }
             if let Some(head) = frame.bytes_mut().first_chunk_mut::<TAGGED>() {
+                prefetch_to_write(head);
                 head.copy_within(TAG_LEN.., 0);
                 head[ADDRESSES_LEN..].copy_from_slice(&push.outer(tci));
             }

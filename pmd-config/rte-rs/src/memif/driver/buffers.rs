@@ -15,7 +15,7 @@ pub(super) type MbufSlot = MaybeUninit<*mut rte_mbuf>;
 
 pub(super) const CACHE_LINE: usize = 64;
 /// Distance from an empty buffer's metadata to its frame data. Pools have no private area after the `rte_mbuf`.
-pub(super) const FRAME_OFFSET: usize = size_of::<rte_mbuf>() + HEADROOM as usize;
+const FRAME_OFFSET: usize = size_of::<rte_mbuf>() + HEADROOM as usize;
 
 /// `RTE_MBUF_F_EXTERNAL` and `RTE_MBUF_F_INDIRECT`: the frame data is in another buffer.
 const ATTACHED: u64 = 3 << 61;

@@ -65,8 +65,6 @@ impl Lookahead {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OtherLine {
     None = 0,
-    /// The headroom, where tags and tunnel headers are written.
-    Previous = -64,
     /// The rest of a long frame, or the inner headers of a tunnel packet.
     Next = 64,
 }
