@@ -188,12 +188,6 @@ impl<F: Frame> Worker<F> {
         self.receiver.current.image.interface(interface).holds_frames
     }
 
-    /// Whether `interface` has an underlay link.
-    #[inline]
-    pub fn has_underlay(&self, interface: InterfaceId) -> bool {
-        self.receiver.current.image.interface(interface).has_underlay
-    }
-
     /// Forwards the frames that `interface` received, in order. `frames` is empty afterwards: every frame is in a TX
     /// buffer or the flood backlog, punted or dropped. `now` must never decrease. Returns how long to pause the RX
     /// queue.

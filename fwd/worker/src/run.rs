@@ -13,7 +13,7 @@ use crate::schedule::{Iteration, Pace, Polling, Schedule, Sweep};
 use arrayvec::ArrayVec;
 use bridge_model::types::InterfaceId;
 use fwd::{BURST, FrameBurst, Pause, Worker};
-use rte_rs::{OtherLine, Parker, RxQueue};
+use rte_rs::{Parker, RxQueue};
 use rtrb::{Consumer, Producer};
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -168,9 +168,7 @@ impl Loop {
             let is_held = self.worker.holds_frames(*interface);
             let has_frames = hold.poll(is_held, || queue.receive(&mut burst) > 0);
             if has_frames {
-                let is_tunnelled = self.worker.has_underlay(*interface);
-                let other_line = if is_tunnelled { OtherLine::Next } else { OtherLine::None };
-                queue.look_ahead(&mut self.io.lookahead, other_line);
+                queue.look_ahead(&mut self.io.lookahead);
             }
             if has_frames && queue.is_vhost() {
                 *pause =

@@ -62,7 +62,7 @@ pub use lcore::{
 };
 pub use log::{LogLevel, LogLine};
 pub use mbuf::{HEADROOM, Mbuf, free_bulk};
-pub use memif::driver::{Lookahead, OtherLine};
+pub use memif::driver::Lookahead;
 pub use mempool::{Mempool, PoolError, PoolOptions, data_room_for_mtu};
 pub use nic::{
     CONTROL_DESCRIPTORS, ControlTraffic, Fec, FlowControl, IgnoredSetting, LinkDetection,

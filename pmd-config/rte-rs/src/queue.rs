@@ -228,12 +228,13 @@ impl RxQueue {
         count
     }
 
-    /// Sets `lookahead` to the frames that the next [`receive`](Self::receive) is known to return. Only memif knows any.
+    /// Sets `lookahead` to the frames that the next [`receive`](Self::receive) is known to return. Only memif with
+    /// zero copy names any.
     #[inline]
-    pub fn look_ahead(&mut self, lookahead: &mut memif::Lookahead, other_line: memif::OtherLine) {
+    pub fn look_ahead(&mut self, lookahead: &mut memif::Lookahead) {
         lookahead.clear();
         if let Receive::Memif(queue) = &mut self.0 {
-            queue.look_ahead(lookahead, other_line);
+            queue.look_ahead(lookahead);
         }
     }
 }

@@ -41,7 +41,7 @@ fn cross_backlog(world: &World, from: &mut Port, to: &mut Port, round: u8) {
         let mut burst: ArrayVec<Mbuf, BURST> = ArrayVec::new();
         to.rx.receive(&mut burst);
         assert!(!burst.is_empty() || Instant::now() < deadline, "{} arrived", received.len());
-        to.rx.look_ahead(&mut lookahead, rte_rs::OtherLine::Next);
+        to.rx.look_ahead(&mut lookahead);
         (0..=BURST).for_each(|index| lookahead.prefetch(index));
         received.extend(burst.iter().map(|frame| frame.bytes().to_vec()));
     }

@@ -2,13 +2,11 @@
 
 use super::buffers::{self, MbufSlot, frame_of, prefetch, prefetch_to_write, second_line};
 use super::cursor::{Cursor, QueueStats, at_most};
-use super::lookahead::{Lookahead, OtherLine};
 use crate::SharedMemory;
 use crate::devargs::Role;
 use crate::mbuf::Mbuf;
 use crate::memif::{Descriptor, Ring};
 use crate::mempool::Mempool;
-use crate::queue::BURST;
 use dpdk_sys::rte_mbuf;
 use std::ptr::NonNull;
 use std::sync::Arc;
@@ -24,8 +22,6 @@ pub(super) struct Copying {
     /// For a client, the buffer of slot 0; the buffers of the other slots follow it. `None` for a server.
     first: Option<Descriptor>,
     pool: Mempool,
-    /// The second cache line that the last burst needed.
-    other_line: OtherLine,
 }
 
 impl Copying {
@@ -36,7 +32,7 @@ impl Copying {
         pool: Mempool,
     ) -> Self {
         let first = (role == Role::Client).then(|| ring.get(0));
-        Self { cursor: Cursor::new(ring, role), regions, first, pool, other_line: OtherLine::None }
+        Self { cursor: Cursor::new(ring, role), regions, first, pool }
     }
 
     /// Number of slots that this side owns at the start: all for a client, none for a server.
@@ -78,8 +74,8 @@ impl Copying {
 
     #[inline(never)]
     pub(super) fn receive(&mut self, bufs: &mut [MbufSlot], stats: &QueueStats) -> usize {
-        // The next burst is for `look_ahead`, which needs its descriptors prefetched a burst earlier.
-        let wanted = at_most(self.cursor.usable(0, 3 * bufs.len(), stats), bufs.len());
+        // Ask for two bursts, so that the descriptors of the second can be prefetched.
+        let wanted = at_most(self.cursor.usable(0, 2 * bufs.len(), stats), bufs.len());
         let bufs = &mut bufs[..wanted.into()];
         if wanted == 0 || buffers::alloc(&self.pool, bufs).is_none() {
             return 0;
@@ -106,24 +102,9 @@ impl Copying {
         // SAFETY: the remaining buffers were allocated above, and their metadata is unchanged.
         unsafe { buffers::free(&self.pool, &bufs[count..]) };
         self.refill();
-        self.cursor.prefetch(self.cursor.known(0).min(2 * wanted));
-        self.other_line = OtherLine::to_copy(count, total_len);
+        self.cursor.prefetch(self.cursor.known(0).min(wanted));
         stats.count(count, total_len);
         count
-    }
-
-    #[inline]
-    pub(super) fn look_ahead(&self, lookahead: &mut Lookahead) {
-        let slots = &self.cursor.ring.all()[self.cursor.next_slots(0, BURST)];
-        let region =
-            slots.first().and_then(|slot| self.regions.get(usize::from(slot.get().region)));
-        if let Some(region) = region {
-            lookahead.set(
-                slots.iter().map(|slot| hint(region, slot.offset())),
-                self.other_line,
-                false,
-            );
-        }
     }
 
     /// Copies the leading frames that have one valid descriptor each and share a region, up to the ring's wrap-around.

@@ -23,7 +23,7 @@ use crate::remedy::Diagnosis;
 use crate::stats::{ExtendedStatistic, Statistics};
 use buffers::{MbufSlot, PoolFile};
 use dpdk_sys::rte_mbuf;
-pub use lookahead::{Lookahead, OtherLine};
+pub use lookahead::Lookahead;
 use port::{Port, RingEnd, SharedQueue};
 use std::hash::{BuildHasher, RandomState};
 use std::path::PathBuf;
@@ -229,11 +229,10 @@ impl Queue {
 
     /// Sets `lookahead`, which must be empty, to the frames that are known to wait.
     #[inline]
-    pub(crate) fn look_ahead(&mut self, lookahead: &mut Lookahead, other_line: OtherLine) {
+    pub(crate) fn look_ahead(&mut self, lookahead: &mut Lookahead) {
         let look = |end: &mut RingEnd| {
-            match end {
-                RingEnd::Copying(end) => end.look_ahead(lookahead),
-                RingEnd::ZeroCopy(end) => end.look_ahead(lookahead, other_line),
+            if let RingEnd::ZeroCopy(end) = end {
+                end.look_ahead(lookahead);
             }
             0
         };

@@ -5,7 +5,7 @@
 
 use super::buffers::{self, MbufSlot, PoolFile, frame_of, prefetch_to_write};
 use super::cursor::{Cursor, Position, QueueStats, at_most};
-use super::lookahead::{Lookahead, OtherLine};
+use super::lookahead::Lookahead;
 use crate::devargs::Role;
 use crate::mbuf::Mbuf;
 use crate::memif::{Descriptor, Ring};
@@ -32,8 +32,6 @@ pub(super) struct ZeroCopy {
     oldest: Position,
     pool: Mempool,
     file: PoolFile,
-    /// The cache line that the receiver asked for in its last look-ahead.
-    other_line: OtherLine,
 }
 
 // SAFETY: `ZeroCopy` owns the buffers that it points to, and buffers are not tied to a thread.
@@ -42,14 +40,7 @@ unsafe impl Send for ZeroCopy {}
 impl ZeroCopy {
     pub(super) fn new(ring: Ring, pool: Mempool, file: PoolFile) -> Self {
         let lent = Box::new_uninit_slice(ring.slots().into());
-        Self {
-            cursor: Cursor::new(ring, Role::Client),
-            lent,
-            oldest: Position::START,
-            pool,
-            file,
-            other_line: OtherLine::None,
-        }
+        Self { cursor: Cursor::new(ring, Role::Client), lent, oldest: Position::START, pool, file }
     }
 
     /// Posts empty buffers until the ring is full or the pool is empty.
@@ -85,27 +76,25 @@ impl ZeroCopy {
     }
 
     #[inline]
-    pub(super) fn look_ahead(&mut self, lookahead: &mut Lookahead, other_line: OtherLine) {
-        self.other_line = other_line;
+    pub(super) fn look_ahead(&self, lookahead: &mut Lookahead) {
         let frames = self.lent[self.cursor.next_slots(0, BURST)].iter().map(|lent| {
             // SAFETY: the server's position is not past ours, so the slot has a buffer.
             frame_of(unsafe { lent.assume_init() }).cast_const()
         });
-        lookahead.set(frames, other_line, true);
+        lookahead.set(frames);
     }
 
     #[inline]
     fn take_frames(&mut self, wanted: u16, bufs: &mut [MbufSlot], stats: &QueueStats) -> usize {
         let (run, room) =
             (self.cursor.slot_range(self.cursor.next.get(), wanted), self.pool.data_room().into());
-        let (mut count, mut total_len, other_line) = (0, 0, self.other_line as isize);
+        let (mut count, mut total_len) = (0, 0);
         let slots = self.cursor.ring.all()[run.clone()].iter().zip(&self.lent[run]);
         for ((slot, lent), buf) in slots.zip(bufs) {
             // SAFETY: the server's position is not past ours, so the slot has a buffer.
             let buffer = unsafe { lent.assume_init() };
             let (frame, (flags, len)) = (frame_of(buffer), slot.flags_and_len());
             prefetch_to_write(frame);
-            prefetch_to_write(frame.wrapping_offset(other_line));
             // Stores retire in order, so those of `set_frame` would wait for one miss after the other.
             prefetch_to_write(buffer.cast());
             if flags & Descriptor::NEXT != 0 || len > room {
