@@ -1,6 +1,7 @@
 //! Copying mode of a memif ring, for client or server: frames are copied between the ring's buffers and pool buffers.
 
 use super::buffers::{self, MbufSlot, frame_of, prefetch, prefetch_to_write, second_line};
+use super::copier::{Copier, Direction};
 use super::cursor::{Cursor, QueueStats, at_most};
 use crate::SharedMemory;
 use crate::devargs::Role;
@@ -8,7 +9,7 @@ use crate::mbuf::Mbuf;
 use crate::memif::{Descriptor, Ring};
 use crate::mempool::Mempool;
 use dpdk_sys::rte_mbuf;
-use std::ptr::NonNull;
+use std::ptr::{NonNull, copy_nonoverlapping};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -128,6 +129,7 @@ impl Copying {
             }
         };
         (0..AHEAD).for_each(prefetch_frame);
+        let mut copier = Copier::new();
         let (mut count, mut total_len) = (0, 0);
         for (slot, buf) in slots.iter().zip(bufs) {
             prefetch_frame(count + AHEAD);
@@ -140,12 +142,13 @@ impl Copying {
             // SAFETY: the caller has initialized every element of `bufs`.
             let buffer = unsafe { buf.assume_init() };
             // SAFETY: the source was just checked to be inside its region, and to fit the unused buffer's data room.
-            unsafe { copy(from.as_ptr(), frame_of(buffer), part.len as usize) };
+            unsafe { copier.copy(from.as_ptr(), frame_of(buffer), part.len as usize) };
             // SAFETY: the caller has allocated the buffer, and the length is at most the data room.
             unsafe { buffers::set_frame(buffer, part.len) };
             count += 1;
             total_len += part.len;
         }
+        copier.finish(Direction::FromPeer);
         self.cursor.next.advance(at_most(u16::MAX, count));
         (count, total_len)
     }
@@ -166,7 +169,9 @@ impl Copying {
             {
                 // SAFETY: the source was just checked to be inside its region, and the destination to be within the
                 // data room.
-                unsafe { copy(from, to.wrapping_add(len as usize), part.len as usize) };
+                unsafe {
+                    copy_nonoverlapping(from, to.wrapping_add(len as usize), part.len as usize)
+                };
                 len += part.len;
             } else {
                 is_whole = false;
@@ -244,6 +249,7 @@ impl Copying {
             }
         };
         (0..AHEAD).for_each(prefetch_buffer);
+        let mut copier = Copier::new();
         let (mut count, mut total_len) = (0, 0);
         for (index, (slot, frame)) in slots.iter().zip(frames).enumerate() {
             prefetch_buffer(index + AHEAD);
@@ -256,11 +262,12 @@ impl Copying {
             }
             let Some(to) = region.at(buffer.offset, buffer.len) else { break };
             // SAFETY: the slot's buffer is inside its region and holds at least `len` bytes, which the frame has.
-            unsafe { copy(frame.bytes().as_ptr(), to.as_ptr(), len as usize) };
+            unsafe { copier.copy(frame.bytes().as_ptr(), to.as_ptr(), len as usize) };
             slot.set(Descriptor { flags: 0, len, ..buffer });
             count += 1;
             total_len += len;
         }
+        copier.finish(Direction::ToPeer);
         self.cursor.next.advance(count);
         (count, total_len)
     }
@@ -283,7 +290,7 @@ impl Copying {
                 let rest = part.get(skip..).unwrap_or_default();
                 let share = rest.len().min(len as usize - done);
                 // SAFETY: the slot's buffer is inside its region, and the copied pieces add up to at most `len` bytes.
-                unsafe { copy(rest.as_ptr(), to.wrapping_add(done), share) };
+                unsafe { copy_nonoverlapping(rest.as_ptr(), to.wrapping_add(done), share) };
                 (skip, done) = (skip.saturating_sub(part.len()), done + share);
             }
             start += len;
@@ -310,26 +317,4 @@ const fn own_buffer(first: Descriptor, index: usize) -> Descriptor {
 #[inline]
 fn hint(region: &SharedMemory, offset: u32) -> *const u8 {
     region.base().as_ptr().wrapping_add((offset as usize).min(region.size()))
-}
-
-/// Copies `len` bytes, without a call to `memcpy` for frames of 32 to 128 bytes.
-///
-/// # Safety
-/// As for [`std::ptr::copy_nonoverlapping`].
-#[inline]
-unsafe fn copy(from: *const u8, to: *mut u8, len: usize) {
-    // SAFETY: every piece lies within the first `len` bytes.
-    let piece =
-        |at, len| unsafe { from.wrapping_add(at).copy_to_nonoverlapping(to.wrapping_add(at), len) };
-    match len {
-        32..=64 => {
-            piece(0, 32);
-            piece(len - 32, 32);
-        }
-        65..=128 => {
-            piece(0, 64);
-            piece(len - 64, 64);
-        }
-        _ => piece(0, len),
-    }
 }

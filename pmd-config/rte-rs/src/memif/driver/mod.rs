@@ -4,6 +4,7 @@
 //! as a client, and in zero-copy mode leaks its buffers with every connection.
 
 mod buffers;
+mod copier;
 mod copying;
 mod cursor;
 mod handoff;
