@@ -13,7 +13,7 @@ use crate::checksum;
 use crate::frame::Frame;
 use crate::image::{Image, LinkImage, SourceImage, Sources};
 use crate::isa::CacheLines;
-use crate::mac::Kernel;
+use crate::mac::{Kernel, prefetch};
 use crate::pipeline::lanes::Lanes;
 use crate::pipeline::parse::{HEAD, load_le64};
 use crate::pipeline::payloads;
@@ -35,6 +35,9 @@ const UDP: usize = 8;
 const SLOT: usize = 9;
 /// One word for IPv4, four for IPv6.
 const ADDRESSES: usize = 10;
+
+/// Prefetch distance for inner headers, in frames.
+const AHEAD: usize = 8;
 
 /// The outer headers of one tunnel format on one underlay link.
 #[derive(Clone, Copy, Debug)]
@@ -106,15 +109,23 @@ impl<const IS_V6: bool, const IS_GRE: bool> Outer<'_, IS_V6, IS_GRE> {
     /// Copies the headers of the frames that are long enough into columns, and returns those frames.
     #[inline(never)]
     fn gather<F: Frame, const IP_START: usize>(
-        frames: &mut [F],
+        frames: &[F],
         scratch: &mut Scratch,
         lanes: Lanes,
     ) -> Lanes {
         let inner = IP_START + Self::OVERHEAD;
-        lanes.retain_with(
-            frames,
+        // The inner headers reach into a frame's second cache line, which no driver prefetches.
+        let prefetch_inner =
+            |frame: &F| prefetch(frame.bytes().as_ptr().wrapping_add(inner + HEAD));
+        frames.iter().take(AHEAD).for_each(prefetch_inner);
+        lanes.retain_among(
+            frames.len(),
             #[inline(always)]
-            |index, frame| {
+            |index| {
+                let Some(frame) = frames.get(index) else { return false };
+                if let Some(later) = frames.get(index + AHEAD) {
+                    prefetch_inner(later);
+                }
                 let bytes = frame.bytes();
                 if bytes.len() < inner + HEAD || !frame.is_contiguous() {
                     return false;
