@@ -105,11 +105,12 @@ def _floods(report: Report, pair: Pair, traffic: Traffic, silent: str) -> None:
         # A restart that is so slow that the MACs expire shows nothing.
         if time.monotonic() < began + _LIFETIME:
             break
-    report.check("after kill -9 of every host, no unicast is flooded", is_switched, known)
+    report.check("after kill -9 of every host, unicast passes without flooding", is_switched, known)
     if IS_THOROUGH:
         traffic.sample(500)
         arrived, flooded = traffic.since(0)
         report.say(f"{flooded} of the first {arrived} frames that arrived were flooded")
+        report.check("which is under 1 %", 100 * flooded < arrived)
     report.check("a tunnel that goes down during the start gets its MACs again", _outlives_a_flap(pair, silent))
     for host in pair.gateways.values():
         host.cli("fdb", "flush", "--all")
