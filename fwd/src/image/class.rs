@@ -32,6 +32,8 @@ pub(crate) struct ClassEntry {
     pub(crate) flags: TunnelFlags,
 }
 
+const _: () = assert!(size_of::<ClassEntry>() == 16, "four to a cache line");
+
 /// What is known of a decapsulated frame beyond its mark. With `bool`s, [`ClassEntry::wide`] would not compile to two
 /// loads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,8 +52,6 @@ impl TunnelFlags {
         self.0 & flag.0 != 0
     }
 }
-
-const _: () = assert!(size_of::<ClassEntry>() == 16, "four to a cache line");
 
 impl ClassEntry {
     pub(crate) const NONE: Self = Self::without_domain(ClassWord::forward(Fid(0), BridgePortId(0)));

@@ -42,18 +42,13 @@ impl Slot {
     #[inline]
     #[expect(clippy::cast_possible_truncation, reason = "fields of the word")]
     pub(super) fn get(&self) -> Descriptor {
-        let (word, offset) = (self.word.load(Relaxed), self.offset());
+        let (word, offset) = (self.word.load(Relaxed), self.offset.load(Relaxed));
         Descriptor {
             flags: word as u16,
             region: (word >> 16) as u16,
             len: (word >> 32) as u32,
             offset,
         }
-    }
-
-    #[inline]
-    pub(super) fn offset(&self) -> u32 {
-        self.offset.load(Relaxed)
     }
 
     #[inline]

@@ -170,8 +170,8 @@ impl Copying {
                 // SAFETY: the source was just checked to be inside its region, and the destination to be within the
                 // data room.
                 unsafe {
-                    copy_nonoverlapping(from, to.wrapping_add(len as usize), part.len as usize)
-                };
+                    copy_nonoverlapping(from, to.wrapping_add(len as usize), part.len as usize);
+                }
                 len += part.len;
             } else {
                 is_whole = false;
