@@ -15,7 +15,7 @@ use crate::checksum::sum_and_prefetch;
 use crate::counters::{PortSlot, TxMeta};
 use crate::frame::{BURST, Frame, TaggedBytes};
 use crate::image::{BridgePortImage, Format, Image, PathImage, PeerImage};
-use crate::isa::prefetch_header_room;
+use crate::isa::{CacheLines, prefetch_header_room};
 use crate::mac::Kernel;
 use crate::pipeline::lanes::{Lanes, all_equal, fill, for_lanes};
 use crate::pipeline::payloads;
@@ -231,14 +231,25 @@ fn checksum_each<K: Kernel, F: Frame>(
         |_| true,
         #[inline(always)]
         move |frame, later| {
-            udp_checksum::compute(
-                frame,
-                format,
-                #[inline(always)]
-                |bytes| sum_and_prefetch(kernel, bytes, later),
-            );
+            compute_checksum(kernel, frame, format, later);
             true
         },
+    );
+}
+
+/// A function of its own, or the offsets of `format` are computed again for every frame.
+#[inline(always)]
+fn compute_checksum<K: Kernel, F: Frame>(
+    kernel: K,
+    frame: &mut F,
+    format: Format,
+    later: Option<CacheLines>,
+) {
+    udp_checksum::compute(
+        frame,
+        format,
+        #[inline(always)]
+        |bytes| sum_and_prefetch(kernel, bytes, later),
     );
 }
 
