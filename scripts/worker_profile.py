@@ -7,6 +7,7 @@ import argparse
 import collections
 import json
 import re
+import statistics
 import subprocess
 import sys
 import tempfile
@@ -30,32 +31,34 @@ STAGES = {
 # The end of each run counts. Before it, the worker idles and learns.
 SECONDS = 0.8
 CPU = 1
-_SAMPLE = re.compile(r"^\s*([\d.]+):\s+[0-9a-f]+ (\S+) \((.*)\)$", re.MULTILINE)
+_SAMPLE = re.compile(r"^\s*(\d+)\s+([\d.]+):\s+[0-9a-f]+ (\S+) \((.*)\)$", re.MULTILINE)
 
 
 class Sample(NamedTuple):
+    thread: int
     time: float
     stage: str
     file: str
 
 
-def attribute(time: float, files: Sequence[str]) -> Sample:
+def attribute(thread: int, time: float, files: Sequence[str]) -> Sample:
     """`files` are those of the inlined functions at one address, innermost first."""
     for file in files:
         for stage, pattern in STAGES.items():
             if re.search(pattern, file):
-                return Sample(time, stage, file)
-    return Sample(time, REST, files[-1])
+                return Sample(thread, time, stage, file)
+    return Sample(thread, time, REST, files[-1])
 
 
 def under_load(samples: Sequence[Sample]) -> list[Sample]:
-    """The samples of the stream's last `SECONDS`. An idle worker looks up no MAC."""
-    lookups = [sample.time for sample in samples if sample.stage == LOOKUPS]
+    """The worker's samples in the stream's last `SECONDS`. An idle worker looks up no MAC."""
+    lookups = [sample for sample in samples if sample.stage == LOOKUPS]
     if not lookups:
         sys.exit("error: no sample is in a MAC lookup: SLUICED must be a release build that is not stripped")
     # A few lookups of control frames may follow the stream.
-    end = lookups[len(lookups) * 99 // 100]
-    return [sample for sample in samples if end - SECONDS <= sample.time <= end]
+    end = lookups[len(lookups) * 99 // 100].time
+    worker = statistics.mode(sample.thread for sample in lookups)
+    return [sample for sample in samples if sample.thread == worker and end - SECONDS <= sample.time <= end]
 
 
 def table(heading: str, rows: Iterable[str], cases: Mapping[str, collections.Counter[str]]) -> str:
@@ -96,11 +99,12 @@ def _record(case: str, sluiced: Path, tools: Path) -> list[Sample]:
                     "--continuous", f"--device-cpu={CPU}", f"--folder={folder}", f"--sluiced={sluiced}",
                     f"--generator={tools / 'sluice-loadgen'}")
         lines = _SAMPLE.findall(_run("perf", "script", f"--input={data}", f"--cpu={CPU}", "--no-demangle",
-                                     "--fields=time,ip,sym,symoff,dso"))
+                                     "--fields=tid,time,ip,sym,symoff,dso"))
     if "generator-limited" in said:
         print(f"{case}: the generator was the limit, so the shares include empty polls", file=sys.stderr)
-    files = _source_files(sluiced, {place for _, place, program in lines if program == str(sluiced)})
-    return under_load([attribute(float(time), files.get(place, [program])) for time, place, program in lines])
+    files = _source_files(sluiced, {place for _, _, place, program in lines if program == str(sluiced)})
+    return under_load([attribute(int(thread), float(time), files.get(place, [program]))
+                       for thread, time, place, program in lines])
 
 
 def main() -> None:

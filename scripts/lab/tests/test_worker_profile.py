@@ -12,14 +12,18 @@ ROOT = Path(__file__).resolve().parents[3]
 class WorkerProfile(unittest.TestCase):
     def test_a_helper_counts_for_its_innermost_caller_with_a_stage(self):
         files = ["pmd-config/rte-rs/src/mbuf.rs", "fwd/src/checksum.rs", "fwd/src/pipeline/decap/bulk.rs"]
-        self.assertEqual(attribute(0, files), Sample(0, "UDP checksums", "fwd/src/checksum.rs"))
-        self.assertEqual(attribute(0, files[:1]).stage, REST)
+        self.assertEqual(attribute(1, 0, files), Sample(1, 0, "UDP checksums", "fwd/src/checksum.rs"))
+        self.assertEqual(attribute(1, 0, files[:1]).stage, REST)
 
     def test_idle_time_and_a_late_lookup_are_left_out(self):
         def is_lookup(ms):
             return (2000 <= ms < 3000 and ms % 2) or ms == 4500
-        kept = under_load([Sample(ms / 1000, LOOKUPS if is_lookup(ms) else REST, "") for ms in range(5000)])
+        kept = under_load([Sample(1, ms / 1000, LOOKUPS if is_lookup(ms) else REST, "") for ms in range(5000)])
         self.assertTrue(2 < kept[0].time < 2.3 and 2.9 < kept[-1].time < 3, (kept[0], kept[-1]))
+
+    def test_other_threads_on_the_cpu_are_left_out(self):
+        worker = [Sample(1, 0.1, LOOKUPS, ""), Sample(1, 0.2, REST, ""), Sample(1, 0.3, LOOKUPS, "")]
+        self.assertEqual(under_load([Sample(2, 0, REST, "")] * 9 + worker), worker)
 
     def test_every_stage_names_source_files_of_the_tree(self):
         files = "\n".join(str(path) for folder in ("fwd", "pmd-config") for path in (ROOT / folder).rglob("*.rs"))
