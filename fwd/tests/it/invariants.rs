@@ -126,7 +126,9 @@ fn is_redirected(outer: &[u8], inner: &[u8]) -> bool {
 /// Whether two frames are equal after their tags, ignoring zero padding.
 fn is_intact(sent: &[u8], copy: &[u8]) -> bool {
     let behind_tags = |bytes: &[u8]| {
-        let mut rest = &bytes[12..];
+        // Padding may complete a truncated tag in the payload, so both frames get some.
+        let padded = [bytes, &[0; 3]].concat();
+        let mut rest = &padded[12..];
         while let [0x81, 0x00, _, _, more @ ..] | [0x88, 0xa8, _, _, more @ ..] = rest {
             rest = more;
         }
