@@ -171,8 +171,8 @@ pub(crate) fn check_source<const RECORDS: bool>(
         return Source::Pinned;
     }
     let (slot, port_drops) = match parsed.rx_meta.port() {
-        // A tunnel peer has no MAC limit of its own.
-        Some(slot) => (slot, false),
+        // A peer has no MAC limit, but its frames from a shared segment teach MACs on this host's trunk.
+        Some(peer) => (image.port_of(fid, bridge_port).unwrap_or(peer), false),
         None => interface.port(parsed.rx_meta.tagged()),
     };
     // A move within the domain does not increase its MAC count.
