@@ -80,6 +80,15 @@ fn f8_marked_frame_never_returns_to_its_segment() {
 }
 
 #[test]
+fn marked_frame_moves_no_mac_to_a_trunk_at_its_limit() {
+    let mut w = world_of(&SITE.replace("[OURS]", "[10, 20], macLimit: 1").replace("OTHERS", "30"));
+    w.send("eth1", &frame("S", "*").tag(10));
+    w.send("vm1", &frame("A", "*"));
+    check(&mut w, &[("up0", marked("192.0.2.3", 1, &frame("A", "*")), "eth1[20] vm1[]")]);
+    assert_eq!(w.learned(), ["web:A@p1", "web:S@t/10"]);
+}
+
+#[test]
 fn segment_is_one_bridge_port_whichever_host_forwards_it() {
     let mut w = site("20", "10");
     check(&mut w, &[("up0", marked("192.0.2.2", 1, &frame("S", "*")), "eth1[20] vm1[]")]);
