@@ -85,7 +85,7 @@ fn marked_frame_moves_no_mac_to_a_trunk_at_its_limit() {
     w.send("eth1", &frame("S", "*").tag(10));
     w.send("vm1", &frame("A", "*"));
     check(&mut w, &[("up0", marked("192.0.2.3", 1, &frame("A", "*")), "eth1[20] vm1[]")]);
-    assert_eq!(w.learned(), ["web:A@p1", "web:S@t/10"]);
+    check(&mut w, &[("eth1", frame("S", "A").tag(10), "vm1[]")]);
 }
 
 #[test]
