@@ -33,7 +33,7 @@ impl Counter {
     }
 }
 
-/// The drops and punts of one port. Kept apart from its traffic, so that the traffic of a thousand peers fits 32 KiB.
+/// The drop and punt counters of one port. Kept apart, so that the traffic counters of a thousand peers fit 32 KiB.
 #[derive(Debug)]
 #[repr(align(64))]
 pub(super) struct ReasonBlock {

@@ -34,8 +34,7 @@ pub(crate) struct ClassEntry {
 
 const _: () = assert!(size_of::<ClassEntry>() == 16, "four to a cache line");
 
-/// What is known of a decapsulated frame beyond its mark. With `bool`s, [`ClassEntry::wide`] would not compile to two
-/// loads.
+/// The flags of a decapsulated frame. With `bool`s, [`ClassEntry::wide`] would not compile to two loads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(transparent)]
 pub(crate) struct TunnelFlags(pub(super) u8);

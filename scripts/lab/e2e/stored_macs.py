@@ -110,7 +110,7 @@ def _floods(report: Report, pair: Pair, traffic: Traffic, silent: str) -> None:
         traffic.sample(500)
         arrived, flooded = traffic.since(0)
         report.say(f"{flooded} of the first {arrived} frames that arrived were flooded")
-        report.check("which is under 1 %", 100 * flooded < arrived)
+        report.check("under 1 % of the unicast is flooded", 100 * flooded < arrived)
     report.check("a tunnel that goes down during the start gets its MACs again", _outlives_a_flap(pair, silent))
     for host in pair.gateways.values():
         host.cli("fdb", "flush", "--all")

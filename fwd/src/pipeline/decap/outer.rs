@@ -114,7 +114,7 @@ impl<const IS_V6: bool, const IS_GRE: bool> Outer<'_, IS_V6, IS_GRE> {
         lanes: Lanes,
     ) -> Lanes {
         let inner = IP_START + Self::OVERHEAD;
-        // The inner headers reach into a frame's second cache line, which no driver prefetches.
+        // The inner headers reach into a frame's second cache line, which the driver may not have fetched.
         let prefetch_inner =
             |frame: &F| prefetch(frame.bytes().as_ptr().wrapping_add(inner + HEAD));
         frames.iter().take(AHEAD).for_each(prefetch_inner);

@@ -237,7 +237,7 @@ fn checksum_each<K: Kernel, F: Frame>(
     );
 }
 
-/// A function of its own, or the offsets of `format` are computed again for every frame.
+/// Computes one UDP checksum. Written inside the caller's closure, it would recompute the offsets for every frame.
 #[inline(always)]
 fn compute_checksum<K: Kernel, F: Frame>(
     kernel: K,

@@ -48,7 +48,7 @@ pub(super) fn probe_burst<K: Kernel, I: Io>(
 #[inline(always)]
 fn hash_keys<'t>(table: &'t MacTable, scratch: &mut Scratch, homes: &mut Homes<'t>, count: usize) {
     let (hasher, buckets) = (table.hasher(), table.homes());
-    // In one loop, the multiplications form a chain so long that the processor hardly overlaps the iterations.
+    // The hash takes two loops, because the processor overlaps short chains of multiplications better.
     for_lanes(
         count,
         #[inline(always)]

@@ -97,7 +97,7 @@ impl Copier {
         }
     }
 
-    /// With half as many stores, twice as many lines fit the store buffer.
+    /// AVX2 halves the number of stores, so twice as many lines fit the store buffer.
     #[target_feature(enable = "avx2")]
     fn copy_long_avx2(&mut self, direction: Direction) {
         match direction {
