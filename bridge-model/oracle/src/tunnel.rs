@@ -192,7 +192,9 @@ impl Site {
         let vni = bridge.vni.ok_or_else(|| refused(DropReason::TunnelNoRoute))?;
         let longest = self.max_frame(peer).ok_or_else(|| refused(DropReason::TunnelNoRoute))?;
         if inner.len() > longest && !self.may_fragment(peer, &inner) {
-            let headers = HEADER_LEN + transit.tags_kept() * TAG_LEN;
+            // Popping a tag can uncover one that the ingress did not parse.
+            let tags = Header::parse(&inner).map_or(0, |header| header.tag_count());
+            let headers = HEADER_LEN + tags * TAG_LEN;
             let mtu = u16::try_from(longest.saturating_sub(headers)).unwrap_or(u16::MAX);
             let reported_mtu = (!transit.header.destination.is_group()).then_some(mtu);
             return Err(Refused { reported_mtu, ..refused(DropReason::MtuExceeded) });

@@ -382,6 +382,8 @@ fn frame_over_tunnel_mtu_is_dropped_with_too_big_notice() {
     assert_eq!(too_big_mtus(&w), [1450]);
     w.send("eth1", &frame("S", "B").tag(7).tag(10).grown(1469));
     assert_eq!(too_big_mtus(&w), [1446]);
+    w.send("eth1", &frame("S", "B").tag(8).tag(7).tag(10).grown(1469));
+    assert_eq!(too_big_mtus(&w), [1442]);
     // Each copy is checked separately, and multicast raises no notice.
     let long = frame("A", "*").grown(1465);
     let text = "eth1[10] vm2[] !@leaf:mtu_exceeded !@o2:mtu_exceeded !@o3:mtu_exceeded";
