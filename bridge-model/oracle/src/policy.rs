@@ -1,12 +1,13 @@
 //! Rule M1: the `learning`, `floodUnknownUnicast` and `staticMacsOnly` settings that apply to a bridge port.
 
 use bridge_model::compile::{BridgePortKey, Domain};
-use bridge_model::topology::MacPolicy;
+use bridge_model::topology::{GatewayBridge, MacPolicy};
 
 use super::site::Site;
 
 impl Site {
-    /// Returns the policies of the bridge and of the port. For a segment, includes every trunk that may lead to it.
+    /// Returns the policies of the bridge and of the port. For a segment, includes every trunk that may lead to it,
+    /// except in mode `stp-transparent`: there the forwarding host alone knows the trunk, and applies its policy.
     fn policies(&self, domain: &Domain, bridge_port: &BridgePortKey) -> Vec<MacPolicy> {
         let topology = &self.topology;
         let mut policies = Vec::new();
@@ -22,7 +23,9 @@ impl Site {
             }
             BridgePortKey::Segment { gateway_bridge, vid, .. } => {
                 let trunks = topology.trunks.values().filter(|trunk| {
-                    trunk.gateway_bridge == *gateway_bridge && self.carries(trunk, *vid)
+                    trunk.gateway_bridge == *gateway_bridge
+                        && self.gateway_of(trunk).is_some_and(GatewayBridge::has_segments)
+                        && self.carries(trunk, *vid)
                 });
                 policies.extend(trunks.map(|trunk| trunk.mac_policy));
             }

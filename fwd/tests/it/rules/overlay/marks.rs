@@ -80,6 +80,15 @@ fn f8_marked_frame_never_returns_to_its_segment() {
 }
 
 #[test]
+fn m1_policy_of_a_remote_trunk_applies_here_except_in_mode_stp_transparent() {
+    let site = SITE.replace("OURS", "30").replace("[OTHERS]", "[10, 20], staticMacsOnly: true");
+    for (mode, result) in [("lease", "drop source_not_static"), ("stp-transparent", "vm1[]")] {
+        let mut w = world_of(&site.replace("{name: gw}", &format!("{{name: gw, mode: {mode}}}")));
+        check(&mut w, &[("up0", marked("192.0.2.2", 1, &frame("S", "*")), result)]);
+    }
+}
+
+#[test]
 fn marked_frame_moves_no_mac_to_a_trunk_at_its_limit() {
     let mut w = world_of(&SITE.replace("[OURS]", "[10, 20], macLimit: 1").replace("OTHERS", "30"));
     w.send("eth1", &frame("S", "*").tag(10));
