@@ -8,12 +8,7 @@ impl Image {
     /// Lists everything that is carried over between images, one line per element. Images with equal listings forward
     /// identically, whichever images they were built from.
     pub fn listing(&self) -> Vec<String> {
-        let mut lines = Vec::new();
-        let mut before = None;
-        for fid in self.fids().filter(|fid| before.replace(self.fid(*fid)) != Some(self.fid(*fid)))
-        {
-            self.list_domain(fid, &mut lines);
-        }
+        let mut lines = self.list_domains();
         for (at, interface) in self.interfaces.iter().enumerate() {
             self.list_interface(&format!("interface {at}"), interface, &mut lines);
             if let Some(transit) = usize::from(interface.transit).checked_sub(1) {
@@ -26,22 +21,37 @@ impl Image {
         lines
     }
 
-    fn list_domain(&self, fid: Fid, lines: &mut Vec<String>) {
+    /// Lists the first of each run of equal domains.
+    fn list_domains(&self) -> Vec<String> {
+        let mut fids: Vec<Fid> = self.fids().collect();
+        // A shortcut for the thousands of fids of a transparent bridge. Equal domains may also differ in their offsets.
+        fids.dedup_by_key(|fid| (self.fid(*fid), self.fid_rules[fid.index()]));
+        let mut domains: Vec<_> =
+            fids.into_iter().map(|fid| (fid, self.list_domain(fid))).collect();
+        domains.dedup_by(|(_, one), (_, other)| one == other);
+        let domains = domains.iter();
+        domains
+            .flat_map(|(fid, lines)| lines.iter().map(move |line| format!("fid {fid} {line}")))
+            .collect()
+    }
+
+    fn list_domain(&self, fid: Fid) -> Vec<String> {
         let image @ FidImage { bridge_ports, .. } = self.fid(fid);
         let rest = FidImage { bridge_ports: BridgePortRange::EMPTY, flood: [0; 2], ..image };
-        lines.push(format!("fid {fid}: {rest:?} {:?}", self.fid_rules[fid.index()]));
+        let mut lines = vec![format!("{rest:?} {:?}", self.fid_rules[fid.index()])];
         lines.extend(bridge_ports.numbers().map(|number| {
             let (bridge_port, policy) =
                 (self.bridge_port(bridge_ports, number), self.policy(bridge_ports, number));
             let policer = self.policer(bridge_ports.index(number));
             let guard = self.source_guards.get(bridge_ports.index(number)).and_then(Option::as_ref);
-            format!("fid {fid} member {number}: {bridge_port:?} {policy:?} {policer:?} {guard:?}")
+            format!("member {number}: {bridge_port:?} {policy:?} {policer:?} {guard:?}")
         }));
         for (first, count) in image.flood.into_iter().zip(image.flood_count) {
             let list = self.floods[first as usize..].iter().take(usize::from(count));
             let list: Vec<_> = list.map(|index| self.bridge_ports[*index as usize]).collect();
-            lines.push(format!("fid {fid} floods to {list:?}"));
+            lines.push(format!("floods to {list:?}"));
         }
+        lines
     }
 
     fn list_interface(&self, name: &str, interface: &InterfaceImage, lines: &mut Vec<String>) {

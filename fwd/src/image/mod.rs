@@ -260,7 +260,7 @@ pub(crate) struct FidImage {
 }
 
 /// A learning domain as the control plane reads it.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct FidRules {
     ageing: Duration,
     limit: Option<MacLimit>,
