@@ -1,8 +1,5 @@
 //! Differential tests on generated topologies and frames: with every kernel, the pipeline forwards and learns as the
 //! oracle does.
-//!
-//! `SLUICE_CASES` sets the number of topologies (each with some hundred frames); a failure names
-//! its seed.
 
 use std::time::Duration;
 
@@ -17,20 +14,7 @@ use oracle::{Oracle, Outcome};
 use crate::bench::{Bench, Observed};
 use crate::invariants::check_payloads;
 use crate::pair::Pair;
-
-pub(crate) fn cases() -> u64 {
-    std::env::var("SLUICE_CASES").ok().and_then(|text| text.parse().ok()).unwrap_or(10)
-}
-
-/// The instruction sets for one of many seeds: all in a long run, and otherwise each in turn.
-pub(crate) fn isas(seed: u64) -> Vec<Isa> {
-    let all: Vec<Isa> = Isa::available().collect();
-    if std::env::var_os("SLUICE_CASES").is_some() {
-        all
-    } else {
-        vec![all[seed as usize % all.len()]]
-    }
-}
+use crate::seeds::{cases, for_each_seed};
 
 /// Adds rate limits, source guards and isolated ports, depending on the seed.
 pub(crate) fn with_policies(topology: Topology, seed: u64) -> Topology {
@@ -99,11 +83,11 @@ fn run_random_frames(seed: u64, isa: Isa, steps: usize) {
 
 #[test]
 fn pipeline_matches_the_oracle_on_random_frames() {
-    for seed in 0..cases() {
+    for_each_seed(cases(), |seed| {
         for isa in Isa::available() {
             run_random_frames(seed, isa, 400);
         }
-    }
+    });
 }
 
 /// Returns the next frame of a burst: a random one or, with `repeat`, usually the previous one.
@@ -214,7 +198,8 @@ pub(crate) fn check_burst(seen: &Observed, frames: &[Vec<u8>], outcomes: &[Outco
 #[test]
 fn burst_matches_frame_by_frame_forwarding_and_keeps_order() {
     for isa in Isa::available() {
-        let uniform_bursts: usize = (0..cases()).map(|seed| run_random_bursts(seed, isa)).sum();
+        let mut uniform_bursts = 0;
+        for_each_seed(cases(), |seed| uniform_bursts += run_random_bursts(seed, isa));
         assert!(uniform_bursts > 0, "no train was delivered, {}", isa.name());
     }
 }

@@ -33,6 +33,7 @@ mod rate_limits;
 mod redirect;
 mod rules;
 mod scale;
+mod seeds;
 mod takeover_monitor;
 mod transit;
 mod tunnels;

@@ -30,10 +30,11 @@ use oracle::generate::{self, INTERFACES, Random, end_host, name};
 
 use crate::bench::Bench;
 use crate::differential::{
-    cases, check_burst, ends_with_limited_flood, is_uniform_unicast_burst, isas, next_frame, scope,
+    check_burst, ends_with_limited_flood, is_uniform_unicast_burst, next_frame, scope,
     with_policies,
 };
 use crate::pair::Pair;
+use crate::seeds::{cases, for_each_seed, isas};
 use inner::ADDRESSES;
 
 /// Returns a random underlay packet or end host frame for this bench's site.
@@ -239,12 +240,11 @@ fn run_random_frames(seed: u64, isa: Isa, steps: usize, coverage: &mut Coverage)
 #[test]
 fn pipeline_matches_the_oracle_on_tunnel_traffic() {
     let mut coverage = Coverage::default();
-    let first = std::env::var("SLUICE_SEED").ok().and_then(|text| text.parse().ok()).unwrap_or(0);
-    for seed in first..first + cases() * 3 {
+    for_each_seed(cases() * 3, |seed| {
         for isa in isas(seed) {
             run_random_frames(seed, isa, 400, &mut coverage);
         }
-    }
+    });
     // Only a long run is sure to meet the rare reasons.
     let is_short = cases() < 100;
     let rare = [DropReason::BpduNoRelay, DropReason::StormBroadcast, DropReason::StormUnknown];
@@ -327,16 +327,17 @@ fn run_random_bursts(seed: u64, isa: Isa) -> usize {
 
 #[test]
 fn tunnel_burst_matches_frame_by_frame_forwarding_and_keeps_order() {
-    let mut uniform_bursts = 0;
-    for seed in 0..cases() * 2 + 40 {
+    let (mut tried, mut uniform_bursts) = (0, 0);
+    for_each_seed(cases() * 2 + 40, |seed| {
         // Few generated sites forward a full burst of identical frames, so try extra seeds until more than two such
         // bursts were forwarded.
-        if seed >= cases() * 2 && uniform_bursts > 2 {
-            break;
+        if tried >= cases() * 2 && uniform_bursts > 2 {
+            return;
         }
+        tried += 1;
         for isa in isas(seed) {
             uniform_bursts += run_random_bursts(seed, isa);
         }
-    }
+    });
     assert!(uniform_bursts > 2, "only {uniform_bursts} trains were delivered");
 }

@@ -12,8 +12,8 @@ use oracle::generate::{self, Random, name};
 
 use super::Pair;
 use crate::bench::{Bench, HZ};
-use crate::differential::cases;
 use crate::leases::frame;
+use crate::seeds::{cases, for_each_seed};
 
 /// Asserts that the bench's image equals a full build of `tables`.
 pub(super) fn check(bench: &mut Bench, tables: &Tables, at: &str) {
@@ -57,7 +57,7 @@ fn edited(random: &mut Random, mut site: Topology, other: &Topology) -> Option<T
 
 #[test]
 fn incremental_image_equals_a_full_build_after_any_changes() {
-    for seed in 0..cases() {
+    for_each_seed(cases(), |seed| {
         let mut random = Random::new(seed ^ 0x1c7e);
         let mut pair = Pair::new(&mut random, seed, Isa::detect());
         let others = [(); 3].map(|()| super::topology(&mut random, seed));
@@ -73,7 +73,7 @@ fn incremental_image_equals_a_full_build_after_any_changes() {
             let tables = pair.bench.tables.clone();
             check(&mut pair.bench, &tables, &format!("seed {seed}, step {step}"));
         }
-    }
+    });
 }
 
 /// Returns a site with `count` VLANs, each with a bridge that also spans some of six other hosts.

@@ -5,12 +5,14 @@ use std::collections::BTreeMap;
 use bridge_model::site;
 use bridge_model::types::InterfaceId;
 use fwd::BURST;
+use fwd::mac::Isa;
 use fwd::trace::trace_frame;
 use oracle::generate::{self, Random};
 
 use super::Pair;
 use super::traces::predicted;
-use crate::differential::{cases, check_burst, expected, isas};
+use crate::differential::{check_burst, expected};
+use crate::seeds::{cases, for_each_seed, isas};
 
 const SITE: &str = "
 hosts: [{name: gw}]
@@ -31,43 +33,45 @@ fn frame(random: &mut Random, from: u8) -> Vec<u8> {
         .concat()
 }
 
+fn run_random_bursts(seed: u64, isa: Isa, coverage: &mut BTreeMap<&str, usize>) {
+    let random = &mut Random::new(seed);
+    let mut topology = site::parse("site.yaml", SITE).unwrap();
+    topology
+        .access_ports
+        .update_all(|port| port.source_guard = Some(generate::source_guard(random)));
+    topology.vlan_links.update_all(|link| link.source_guard = Some(generate::source_guard(random)));
+    let Pair { mut oracle, mut bench, now, .. } = Pair::of(topology, generate::view(), isa);
+    for round in 0..200_u8 {
+        let (from, at) = (round % 2, format!("seed {seed}, round {round}"));
+        let interface = InterfaceId(from.into());
+        // A train with a few other frames in it takes the fast path for a part of the burst.
+        let mut frames = vec![frame(random, from); 1 + random.below(BURST)];
+        for _ in 0..random.pick(&[1, 1, 2, 20]) {
+            let index = random.below(frames.len());
+            frames[index] = frame(random, from);
+        }
+        let outcomes: Vec<_> =
+            frames.iter().map(|frame| oracle.frame(now, interface, frame)).collect();
+        for (frame, outcome) in frames.iter().zip(&outcomes) {
+            let trace = trace_frame(&bench.image, interface, &[frame], 0);
+            assert_eq!(predicted(&trace), expected(outcome), "{at}: {frame:02x?}");
+            *coverage
+                .entry(outcome.drops().first().map_or("sent", |reason| reason.name()))
+                .or_default() += 1;
+        }
+        let slices: Vec<&[u8]> = frames.iter().map(Vec::as_slice).collect();
+        check_burst(&bench.burst(now, interface, &slices), &frames, &outcomes, &at);
+    }
+}
+
 #[test]
 fn sg_pipeline_trace_and_oracle_agree_on_bursts() {
-    let mut coverage: BTreeMap<&str, usize> = BTreeMap::new();
-    for (seed, isa) in
-        (0..cases()).flat_map(|seed| isas(seed).into_iter().map(move |isa| (seed, isa)))
-    {
-        let random = &mut Random::new(seed);
-        let mut topology = site::parse("site.yaml", SITE).unwrap();
-        topology
-            .access_ports
-            .update_all(|port| port.source_guard = Some(generate::source_guard(random)));
-        topology
-            .vlan_links
-            .update_all(|link| link.source_guard = Some(generate::source_guard(random)));
-        let Pair { mut oracle, mut bench, now, .. } = Pair::of(topology, generate::view(), isa);
-        for round in 0..200_u8 {
-            let (from, at) = (round % 2, format!("seed {seed}, round {round}"));
-            let interface = InterfaceId(from.into());
-            // A train with a few other frames in it takes the fast path for a part of the burst.
-            let mut frames = vec![frame(random, from); 1 + random.below(BURST)];
-            for _ in 0..random.pick(&[1, 1, 2, 20]) {
-                let index = random.below(frames.len());
-                frames[index] = frame(random, from);
-            }
-            let outcomes: Vec<_> =
-                frames.iter().map(|frame| oracle.frame(now, interface, frame)).collect();
-            for (frame, outcome) in frames.iter().zip(&outcomes) {
-                let trace = trace_frame(&bench.image, interface, &[frame], 0);
-                assert_eq!(predicted(&trace), expected(outcome), "{at}: {frame:02x?}");
-                *coverage
-                    .entry(outcome.drops().first().map_or("sent", |reason| reason.name()))
-                    .or_default() += 1;
-            }
-            let slices: Vec<&[u8]> = frames.iter().map(Vec::as_slice).collect();
-            check_burst(&bench.burst(now, interface, &slices), &frames, &outcomes, &at);
+    let mut coverage = BTreeMap::new();
+    for_each_seed(cases(), |seed| {
+        for isa in isas(seed) {
+            run_random_bursts(seed, isa, &mut coverage);
         }
-    }
+    });
     for outcome in ["sent", "source_guard_address", "source_guard_server", "source_guard_header"] {
         assert!(coverage[outcome] > 100, "{coverage:?}");
     }

@@ -18,7 +18,7 @@ use wire::ethernet::{self, Header};
 
 use super::{ADDRESSES, Pair, REMOTES, fragments, inner, outer};
 use crate::bench::{Bench, Observed};
-use crate::differential::cases;
+use crate::seeds::{cases, for_each_seed};
 use crate::transit;
 
 /// A site with the features that generated sites rarely or never have.
@@ -229,7 +229,7 @@ fn bench(topology: Topology, view: HostView) -> Bench {
 #[test]
 fn trace_predicts_the_pipeline_on_generated_sites() {
     let mut coverage = BTreeSet::new();
-    for seed in 0..cases() {
+    for_each_seed(cases(), |seed| {
         let mut random = Random::new(0x7ace_0b0e ^ seed);
         let topology = generate::with_port_security(super::topology(&mut random, seed), seed);
         compare_traces(
@@ -238,7 +238,7 @@ fn trace_predicts_the_pipeline_on_generated_sites() {
             300,
             &mut coverage,
         );
-    }
+    });
     assert!(
         coverage.contains("out of a tunnel") && coverage.contains("no lease on the way in"),
         "{coverage:?}"

@@ -15,7 +15,8 @@ use wire::ethernet;
 
 use super::{Pair, REMOTES, ROUTERS};
 use crate::bench::Observed;
-use crate::differential::{cases, expected};
+use crate::differential::expected;
+use crate::seeds::{cases, for_each_seed};
 
 const NOW: Duration = Duration::from_secs(1);
 const ROUTER: MacAddr = MacAddr::from_u64(0x0800_0000_0001);
@@ -45,11 +46,11 @@ fn bundle(site: &mut Topology, view: &mut HostView) -> Option<[InterfaceId; 2]> 
 #[test]
 fn pipeline_matches_the_oracle_on_either_member() {
     let mut sent_by_second = 0;
-    for seed in 0..cases() * 6 {
+    for_each_seed(cases() * 6, |seed| {
         let mut random = Random::new(seed ^ 0x01a6);
         let mut topology = generate::overlay::topology(&mut random, seed);
         let mut view = generate::random_view(&mut random);
-        let Some([first, second]) = bundle(&mut topology, &mut view) else { continue };
+        let Some([first, second]) = bundle(&mut topology, &mut view) else { return };
         let mut pair = Pair::of(topology, view, Isa::detect());
         pair.use_members("bond", &[first, second]);
         for next_hop in REMOTES.iter().chain(&ROUTERS) {
@@ -74,7 +75,7 @@ fn pipeline_matches_the_oracle_on_either_member() {
             while pair.bench.punts.pop().is_ok() {}
             while pair.bench.protocols.pop().is_ok() {}
         }
-    }
+    });
     assert!(sent_by_second > 20, "{sent_by_second}");
 }
 
