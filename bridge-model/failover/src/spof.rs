@@ -5,7 +5,7 @@ mod unmonitored;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bridge_model::assignment::Assignments;
+use bridge_model::assignment::{Assignments, DfPair};
 use bridge_model::replicated::{NodeId, Replicated};
 use bridge_model::topology::VlanSet;
 use bridge_model::types::Name;
@@ -72,12 +72,13 @@ pub fn lost_arbiters(state: &Replicated, gone: &[Name]) -> Vec<Name> {
     arbiters.iter().filter_map(lost).collect()
 }
 
-/// The VLANs that need a lease, and so stop when too few arbiters answer. This includes a VLAN whose other hosts have
-/// all failed.
-pub(crate) fn leased(state: &Replicated, gateway: &Name) -> VlanSet {
+/// The VLANs whose DF pair satisfies `test` and needs a lease, so that they stop when too few arbiters answer. A VLAN
+/// whose other hosts have all failed still needs one.
+pub(crate) fn leased(state: &Replicated, gateway: &Name, test: fn(DfPair) -> bool) -> VlanSet {
     let Some(assignments) = &state.assignments else { return VlanSet::default() };
     let groups = assignments.vlan_groups_of(gateway);
-    let leased = groups.filter(|(_, group, _)| assignments.needs_lease(group.pair));
+    let leased =
+        groups.filter(|(_, group, _)| assignments.needs_lease(group.pair) && test(group.pair));
     leased.fold(VlanSet::default(), |all, (_, _, vids)| all.union(vids))
 }
 

@@ -63,7 +63,8 @@ pub(super) fn judge(state: &Replicated, vlans: &Vids, evidence: Evidence) -> Cov
             evidence: &evidence,
             gateway,
             trunks: trunks_of(&state.topology, gateway),
-            leased: spof::leased(state, gateway),
+            leased: spof::leased(state, gateway, |_| true),
+            without_backup: spof::leased(state, gateway, |pair| pair.backup.is_none()),
             has_failover: !without_failover.contains(gateway),
         };
         verdicts.extend(walk.classes(vids).into_iter().filter_map(|vids| walk.verdict(vids)));
@@ -79,13 +80,15 @@ struct Walk<'a> {
     gateway: &'a Name,
     trunks: Vec<&'a TrunkPort>,
     leased: VlanSet,
+    /// The VLANs that only a new assignment could move, however good the other legs are.
+    without_backup: VlanSet,
     has_failover: bool,
 }
 
 impl Walk<'_> {
     /// Splits `vids` by every set that [`Self::verdict`] looks at.
     fn classes(&self, vids: &VlanSet) -> Vec<VlanSet> {
-        let mut sets = vec![&self.leased];
+        let mut sets = vec![&self.leased, &self.without_backup];
         sets.extend(self.evidence.forwarding.values().filter_map(|all| all.get(self.gateway)));
         for trunk in &self.trunks {
             sets.extend(&trunk.allowed);
@@ -170,6 +173,9 @@ impl Walk<'_> {
         let of_hosts = match legs[..] {
             // The VLANs must not read as safe while the hold time delays their verdict.
             [] if hosts.is_empty() => Some("no trunk starts to work".to_owned()),
+            [] if self.without_backup.contains(vid) => {
+                Some("the forwarder fails (no backup: none is assigned yet)".to_owned())
+            }
             [] => verdict.legs.iter().any(|leg| leg.state == LegState::Interconnecting).then(|| {
                 "a gateway or its trunk fails: the switches reach each other through the pseudowire".to_owned()
             }),

@@ -165,7 +165,10 @@ impl World {
             VlanState::Redundant => {
                 (gateways().filter(is_backup).count() < 2).then_some("missing backup")
             }
-            VlanState::NoBackup => None,
+            VlanState::NoBackup => {
+                let waits = verdict.cause().contains("none is assigned yet");
+                (waits && sees_all).then_some("backup never assigned")
+            }
         }
     }
 }

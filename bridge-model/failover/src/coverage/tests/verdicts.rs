@@ -322,6 +322,16 @@ fn drained_resigned_or_dead_host_is_no_backup() {
 }
 
 #[test]
+fn returning_host_is_no_backup_until_an_assignment_makes_it_one() {
+    let scene = pair().forwards("a", &[10, 20]).forwards("b", &[]);
+    scene.says(HEALTHY);
+    scene
+        .assign(DfPair { designated: NodeId(1), backup: None })
+        .says("2 of 2 VLANs pass; not redundant; assumed from link state")
+        .risks("VLANs 10,20 stop if the forwarder fails (no backup: none is assigned yet)");
+}
+
+#[test]
 fn site_is_not_redundant_until_an_assignment_names_the_running_arbiters() {
     let mut scene = pair();
     scene.heartbeats.view.get_mut(&NodeId(3)).unwrap().incarnation = Incarnation(2);
