@@ -240,7 +240,7 @@ drop_reasons! {
         "There was no free buffer for a copy of a flooded frame, for a fragment, or for a segment of a VM's super-frame.",
         "Find the source of the flooding (`sluice top`), and limit it with `stormControl`. If interfaces were added since the start, restart sluiced, which sizes the buffers for them; `memory` in the node file adds none.";
     FloodShed = "flood_shed", Forward, Capacity,
-        "The worker had no time to copy the frame to all ports and peers of its bridge, because known unicast and the floods of other VLANs have their share first.",
+        "The worker had no time to copy the frame to all ports and peers of its bridge, because known unicast and the floods of other VLANs have their share first. A frame that waits for its turn is also shed if the ports or peers of its bridge change.",
         "Find the source of the flooding in the sample, and limit it with `stormControl`, on a trunk with `stormControl.perVlan`. If it is legitimate, add workers, or give the bridge a `floodGroup` for its external VTEPs.";
     StormEgress = "storm_egress", Transmit, Attack,
         "The BUM traffic that leaves the port, or a VLAN on it, exceeds its storm control limit.",
