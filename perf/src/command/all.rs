@@ -14,7 +14,10 @@ use perf::suite::{self, Plan, RunError};
 use crate::Failure;
 
 #[derive(Debug, Args)]
-#[command(args_override_self = true)]
+#[command(
+    args_override_self = true,
+    override_usage = "./scripts/bench <all|gateway|ROW> [OPTIONS]"
+)]
 #[expect(clippy::struct_excessive_bools, reason = "flags of the command line")]
 pub(crate) struct All {
     /// Only these rows, such as P1,P7.
