@@ -132,7 +132,8 @@ impl Leg {
 
     /// Says why frames may not pass here. `vlans` is a noun or pronoun for the VLANs.
     pub fn describe(&self, vlans: &str) -> String {
-        if self.is_drained && self.forwards != Some(true) {
+        // A drained host resigns before it has handed over its last VLAN.
+        if self.is_drained && (self.forwards != Some(true) || self.state == LegState::Resigned) {
             format!("{} is drained", self.host)
         } else if self.forwards.is_none() && self.state == LegState::Assumed {
             format!("{} does not report what it forwards", self.host)

@@ -106,6 +106,18 @@ impl VlanVerdict {
         self.is_doubtful() || self.forwarders().is_empty() && self.legs.iter().any(loses)
     }
 
+    /// Whether the VLANs have only just lost their forwarder, and nothing has failed. A drain or a rebalance looks like
+    /// this until the new forwarder reports.
+    pub(super) fn may_be_moving(&self) -> bool {
+        let is_idle =
+            |leg: &Leg| leg.forwards == Some(false) && (leg.is_available() || leg.is_drained);
+        self.state == VlanState::Unknown
+            && self.legs.iter().all(is_idle)
+            && self.legs.iter().any(Leg::is_available)
+            && self.hosts(|_| true).len() > 1
+            && !self.is_suspect()
+    }
+
     /// Whether there is a forwarder, and a sign that its frames may not arrive.
     pub fn is_doubtful(&self) -> bool {
         let mut passing = self.legs.iter().filter(|leg| leg.passes()).peekable();

@@ -62,6 +62,7 @@ impl VlanVerdict {
             }
             (VlanState::NoBackup, Some(risk)) => format!("traffic stops if {risk}"),
             (VlanState::NoBackup, None) => "no gateway takes over from one that crashes".into(),
+            _ if self.may_be_moving() => "no new forwarder has reported yet".into(),
             _ if self.legs.is_empty() => format!("no trunk carries {vlans} any more"),
             _ if forwarders.len() > 1 => {
                 format!("{} each forward {vlans}", joined(&forwarders, " and "))
@@ -146,6 +147,8 @@ impl Coverage {
         let prefix = if is_only { String::new() } else { format!("{gateway}/") };
         let predicate = if state.has_failed() {
             format!("{} {}", by_number(vids, "is", "are"), state.word())
+        } else if verdict.may_be_moving() {
+            "may be moving".to_owned()
         } else {
             "may be down".to_owned()
         };

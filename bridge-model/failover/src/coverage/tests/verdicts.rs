@@ -319,6 +319,23 @@ fn drained_resigned_or_dead_host_is_no_backup() {
     let mut resigned = on_a();
     resigned.heartbeats.view.get_mut(&NodeId(2)).unwrap().unusable.insert(0);
     resigned.risks(&alone("the trunk, underlay or controller of b does not work"));
+    let draining = resigned.drain_b().forwards("b", &[20]).forwards("a", &[10]);
+    draining.risks(&alone("b is drained"));
+}
+
+#[test]
+fn vlan_between_two_forwarders_may_be_moving_unless_something_has_failed() {
+    let moving = "may be moving: no new forwarder has reported yet";
+    for (scene, at_first) in [
+        (pair().forwards("b", &[]), moving),
+        (pair().drain_b(), moving),
+        (pair().without("b"), "may be down: b does not answer"),
+    ] {
+        let mut monitor = Monitor::default();
+        let mut says = |now| monitor.evaluate(now, &scene.state, scene.evidence()).summary();
+        assert_eq!(says(Duration::ZERO), format!("1 of 2 VLANs pass; 20 {at_first}"));
+        assert!(says(HOLD).contains("20 is down"));
+    }
 }
 
 #[test]
