@@ -456,7 +456,7 @@ conditions! {
     SingleFailure = "SINGLE_FAILURE", Info,
         meaning: "A VLAN has a single point of failure: the loss of one host, one trunk, one arbiter or one network of the heartbeats would stop it.",
         effect: "None yet.",
-        remedy: "Repair what the message names as the cause of `no backup`: add the VLANs to that trunk's `allowed` or switch port, or bring back what is down or drained. Without such a trunk, add one on another gateway. For a second heartbeat path, put the gateways into one tunnel zone.",
+        remedy: "If a gateway has just started, wait a few seconds. Otherwise repair what the message names as the cause of `no backup`: add the VLANs to that trunk's `allowed` or switch port, or bring back what is down or drained. Without such a trunk, add one on another gateway. For a second heartbeat path, put the gateways into one tunnel zone.",
         details: "The message names the VLANs and the failure. A host that is drained or silent, or whose trunks do not pass the VLAN, does not count as a second path. The condition is not raised in a cluster with only one gateway.";
     TrunkUnmonitored = "TRUNK_UNMONITORED", Info,
         meaning: "Trunks that could replace each other are checked only for carrier: a host has several, and they have neither trunk probes nor LACP.",
