@@ -28,6 +28,6 @@ pub(crate) fn for_each_seed(count: u64, mut test: impl FnMut(u64)) {
     let fails = |seed: &u64| catch_unwind(AssertUnwindSafe(|| test(*seed))).is_err();
     let failed: Vec<u64> = (first..first + count).filter(fails).take(MAX_FAILURES).collect();
     if let Some(seed) = failed.first() {
-        panic!("seeds {failed:?} failed; repeat the first with SLUICE_SEED={seed} SLUICE_CASES=1");
+        panic!("seeds {failed:?} failed; start at the first with SLUICE_SEED={seed}");
     }
 }
