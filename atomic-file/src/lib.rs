@@ -1,17 +1,20 @@
 //! Writes a temporary file and renames it, so that a reader sees either the old or the new content.
 //!
-//! [`replace`] and [`publish`] do every step. [`Draft`] is for callers that act between the steps. The temporary file
-//! must be on the target's file system. A symbolic link is never followed, under either name.
+//! [`save`], [`publish`] and [`Replacement`] are for files that a user names. [`replace`] and [`Draft`] are for a
+//! program's own files: the caller names the temporary file, on the target's file system, and a symbolic link is never
+//! followed.
 #![forbid(unsafe_code)]
 
+mod named;
 #[cfg(test)]
 mod tests;
 
 use std::fs::{self, File, OpenOptions, Permissions};
-use std::hash::{BuildHasher as _, RandomState};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
+
+pub use self::named::{Replacement, publish, save};
 
 /// The permission bits of a new file. The file never has wider permissions, even while it is being written.
 #[derive(Clone, Copy, Debug)]
@@ -22,17 +25,15 @@ pub enum Mode {
     Masked(u32),
 }
 
+impl Mode {
+    /// The mode of a file that a shell creates.
+    pub const USUAL: Self = Self::Masked(0o666);
+}
+
 /// Replaces `path`, which need not exist, and syncs the file and its directory to survive a power failure.
 pub fn replace(path: &Path, temporary: &Path, mode: Mode, bytes: &[u8]) -> io::Result<()> {
     Draft::write(temporary, mode, bytes)?.rename(path)?;
     sync_parent(path)
-}
-
-/// Replaces `path` with a world-readable file, without syncing. The temporary name is random, so several processes may
-/// write at once.
-pub fn publish(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let temporary = path.with_file_name(format!(".tmp{:x}", RandomState::new().hash_one(path)));
-    Draft::write_unsynced(&temporary, Mode::Exact(0o644), bytes)?.rename(path)
 }
 
 /// Syncs the directory that contains `path`. Until then, a power failure may undo a rename.

@@ -2,7 +2,6 @@
 
 mod command;
 
-use std::fs;
 use std::io::{self, Write as _};
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
@@ -212,7 +211,8 @@ fn run(bench: &Bench) -> Result<ExitCode, Failure> {
     if let Some(file) = json {
         let text = serde_json::to_string_pretty(&report)?;
         let failed = |error| Failure::Write { file: file.clone(), error };
-        fs::write(file, text + "\n").map_err(failed)?;
+        atomic_file::save(file, atomic_file::Mode::USUAL, (text + "\n").as_bytes())
+            .map_err(failed)?;
     }
     if let Points::Peers(points) = &report.points {
         peers::check_gateway(points)?;

@@ -141,6 +141,8 @@ pub(crate) struct History {
 /// Arguments of `export`.
 #[derive(Debug, Args)]
 pub(crate) struct Export {
+    /// Save it in this file, which stays as it is if the export fails [default: stdout]
+    pub(crate) file: Option<PathBuf>,
     /// The site as it was at this revision of `sluice history`
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) revision: Option<u64>,

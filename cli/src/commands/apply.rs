@@ -5,14 +5,17 @@ mod prune;
 
 use std::fmt::Write as _;
 use std::io::{self, IsTerminal as _, Write};
+use std::path::Path;
 
+use atomic_file::Mode;
 use bridge_model::preflight::truncation::Truncation;
 use bridge_model::site::{self, SiteErrors};
 use bridge_model::text::Escaped;
 use bridge_model::topology::Topology;
 use proto::v1::difference::Kind;
 use proto::v1::{
-    ApplyRequest, ApplyResponse, Difference, ErrorReason, ExportRequest, ExportRevisionRequest,
+    ApplyRequest, ApplyResponse, Difference, ErrorReason, ExportRequest, ExportResponse,
+    ExportRevisionRequest,
 };
 use tonic::Request;
 
@@ -143,7 +146,7 @@ pub(super) async fn diff<W: Write>(
     Ok(if plan.differences.is_empty() { Exit::Ok } else { Exit::Differences })
 }
 
-/// Prints the site as `apply` accepts it.
+/// Prints or saves the site as `apply` accepts it.
 pub(super) async fn export<W: Write>(
     client: &Client,
     given: &Export,
@@ -156,12 +159,23 @@ pub(super) async fn export<W: Write>(
             client.call(task, changes.export_revision(ExportRevisionRequest { revision })).await?
         }
     };
+    let Some(path) = given.file.as_ref().filter(|path| *path != Path::new("-")) else {
+        return print_export(&site, out);
+    };
+    let mut bytes = Vec::new();
+    print_export(&site, &mut Output::new(&mut bytes, out.format, Colour::Off))?;
+    atomic_file::save(path, Mode::USUAL, &bytes)
+        .map_err(|source| Failure::Write { path: path.clone(), source })?;
+    Ok(Exit::Ok)
+}
+
+fn print_export<W: Write>(site: &ExportResponse, out: &mut Output<W>) -> Result<Exit, Failure> {
     match out.format {
         // The export is already YAML. `apply` accepts the JSON form too.
         Format::Table | Format::Wide | Format::Yaml | Format::Csv => out.raw(&site.document)?,
         Format::Name => {
             let names = names_in(&site.document)?;
-            out.report(&Report { value: &site, names, text: String::new() })?;
+            out.report(&Report { value: site, names, text: String::new() })?;
         }
         Format::Json => {
             let value = as_json(&site.document)?;

@@ -1,7 +1,7 @@
 //! Generates completion scripts and manual pages from the clap definition.
 
 use std::fs;
-use std::io::Write;
+use std::io::{self, Write};
 use std::path::Path;
 
 use clap::CommandFactory;
@@ -26,6 +26,16 @@ pub(super) fn completion<W: Write>(
 pub(super) fn man(directory: &Path) -> Result<Exit, Failure> {
     let fail = |source| Failure::Write { path: directory.to_owned(), source };
     fs::create_dir_all(directory).map_err(fail)?;
-    clap_mangen::generate_to(Arguments::command(), directory).map_err(fail)?;
+    write_pages(directory).map_err(fail)?;
     Ok(Exit::Ok)
+}
+
+/// Generates the pages elsewhere first, because `clap_mangen` truncates the files that it finds.
+fn write_pages(directory: &Path) -> io::Result<()> {
+    let generated = tempfile::tempdir()?;
+    clap_mangen::generate_to(Arguments::command(), generated.path())?;
+    fs::read_dir(generated.path())?.try_for_each(|page| {
+        let page = page?;
+        atomic_file::publish(&directory.join(page.file_name()), &fs::read(page.path())?)
+    })
 }

@@ -147,6 +147,22 @@ fn saved_snapshot_is_restored_unchanged() {
 }
 
 #[test]
+fn failed_write_leaves_the_old_backup_whole() {
+    let daemon = Daemon::start(Mode::Healthy);
+    for command in ["cluster snapshot", "export"] {
+        let file = daemon.file("backup", "last night's");
+        let run = |limit: &str| {
+            let line = format!("trap '' XFSZ; ulimit -f {limit}; {}", daemon.shell_line(command));
+            let mut shell = std::process::Command::new("sh");
+            shell.arg("-c").arg(line + " \"$0\"").arg(&file);
+            (crate::sluice::finish(shell, "").code, fs::read(&file).unwrap() == b"last night's")
+        };
+
+        assert_eq!([run("0"), run("100")], [(1, true), (0, false)], "{command}");
+    }
+}
+
+#[test]
 fn truncated_snapshot_is_not_saved_and_invalid_file_is_not_restored() {
     let daemon = Daemon::start(Mode::Degraded);
     let file = daemon.socket().with_file_name("saved");

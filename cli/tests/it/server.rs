@@ -101,6 +101,12 @@ impl Daemon {
         path
     }
 
+    /// The line with which a shell runs the CLI against this daemon.
+    pub(crate) fn shell_line(&self, arguments: &str) -> String {
+        let program = env!("CARGO_BIN_EXE_sluice");
+        format!("'{program}' --endpoints 'unix:{}' {arguments}", self.socket().display())
+    }
+
     /// Runs the CLI against this daemon. The temporary directory's path is replaced with `DIRECTORY` in the output.
     pub(crate) fn run(&self, arguments: &[&str]) -> Outcome {
         self.run_with(arguments, "")

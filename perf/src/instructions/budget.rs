@@ -60,7 +60,8 @@ impl Budget {
     /// Writes the budget to a TOML file.
     pub fn write(&self, file: &Path) -> Result<(), BudgetError> {
         let text = format!("{}{}", Self::HEADER, toml::to_string(&self.0)?);
-        fs::write(file, text).map_err(|error| BudgetError::File { file: file.to_owned(), error })
+        atomic_file::save(file, atomic_file::Mode::USUAL, text.as_bytes())
+            .map_err(|error| BudgetError::File { file: file.to_owned(), error })
     }
 
     /// Returns the allowed instructions per frame for an instruction set and a benchmark scenario.

@@ -90,7 +90,6 @@ pub(super) async fn run<W: Write>(
     sink::refuse_terminal(given)?;
     let mut messages = start(client, given).await?;
     let first = next(client, &mut messages, client.timeout()).await?;
-    // Open the file only after the first response, so that a rejected request does not truncate it.
     let mut sink = Sink::open(given, &first.host, out)?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(Failure::Runtime)?;
     let mut terminate = signal(SignalKind::terminate()).map_err(Failure::Runtime)?;

@@ -6,6 +6,7 @@ use std::io::{self, IsTerminal as _, Write};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
+use atomic_file::{Mode, Replacement};
 use proto::v1::CapturedFrame;
 
 use super::End;
@@ -18,7 +19,35 @@ use crate::output::{Colour, Format, Output, Report, Tone, enum_word, utc_time};
 pub(super) struct Sink {
     form: Form,
     /// The output file and its path; `None` for stdout.
-    file: Option<(PathBuf, File)>,
+    file: Option<(PathBuf, Destination)>,
+    /// Whether every write has succeeded.
+    is_whole: bool,
+}
+
+enum Destination {
+    /// There was nothing to lose, so the file can be read while it grows.
+    New(File),
+    /// An earlier capture stays until this one has ended.
+    Replacing(Replacement),
+}
+
+impl Destination {
+    /// Owner-only, because captured frames contain third-party data.
+    const MODE: u32 = 0o600;
+
+    fn open(path: &Path) -> io::Result<Self> {
+        if path.metadata().is_ok_and(|old| old.len() > 0) {
+            return Replacement::begin(path, Mode::Masked(Self::MODE)).map(Self::Replacing);
+        }
+        File::options().append(true).create(true).mode(Self::MODE).open(path).map(Self::New)
+    }
+
+    const fn file(&self) -> &File {
+        match self {
+            Self::New(file) => file,
+            Self::Replacing(replacement) => replacement.file(),
+        }
+    }
 }
 
 enum Form {
@@ -54,14 +83,15 @@ impl Sink {
         } else {
             Form::Text { format: out.format, colour: out.colour, pending: Vec::new() }
         };
-        let Some(path) = file_of(given) else { return Ok(Self { form, file: None }) };
-        // Owner-only mode: captured frames contain third-party data.
-        let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path);
-        let file = file.map_err(|source| Failure::Write { path: path.to_owned(), source })?;
-        if file.is_terminal() {
+        let Some(path) = file_of(given) else {
+            return Ok(Self { form, file: None, is_whole: true });
+        };
+        let opened = Destination::open(path);
+        let opened = opened.map_err(|source| Failure::Write { path: path.to_owned(), source })?;
+        if opened.file().is_terminal() {
             return Err(terminal());
         }
-        Ok(Self { form, file: Some((path.to_owned(), file)) })
+        Ok(Self { form, file: Some((path.to_owned(), opened)), is_whole: true })
     }
 
     /// Buffers a frame. Returns false if it would exceed `--size`.
@@ -80,10 +110,11 @@ impl Sink {
             Form::Pcapng(pcapng) => pcapng.take(),
             Form::Text { pending, .. } => std::mem::take(pending),
         };
-        let written = match &mut self.file {
-            Some((_, file)) => file.write_all(&bytes),
+        let written = match &self.file {
+            Some((_, destination)) => destination.file().write_all(&bytes),
             None => io::stdout().write_all(&bytes).and_then(|()| io::stdout().flush()),
         };
+        self.is_whole &= written.is_ok();
         match (written, &self.file) {
             (Ok(()), _) => Ok(None),
             (Err(error), _) if error.kind() == io::ErrorKind::BrokenPipe => {
@@ -100,7 +131,13 @@ impl Sink {
         if let Form::Pcapng(pcapng) = &mut self.form {
             pcapng.finish(missed).map_err(unencodable)?;
         }
-        self.flush().map(drop)
+        self.flush()?;
+        match self.file {
+            Some((path, Destination::Replacing(replacement))) if self.is_whole => {
+                replacement.finish().map_err(|source| Failure::Write { path, source })
+            }
+            _ => Ok(()),
+        }
     }
 }
 
@@ -133,6 +170,21 @@ mod tests {
     use proto::v1::TrafficDirection;
 
     use super::*;
+
+    #[test]
+    fn earlier_capture_is_replaced_only_by_one_that_was_written_whole() {
+        let old = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(old.path(), "old").unwrap();
+        for (is_whole, expected) in [(false, "old"), (true, "new")] {
+            let form =
+                Form::Text { format: Format::Table, colour: Colour::Off, pending: b"new".into() };
+            let file = Some((old.path().to_owned(), Destination::open(old.path()).unwrap()));
+
+            Sink { form, file, is_whole }.close(&BTreeMap::new()).unwrap();
+
+            assert_eq!(std::fs::read_to_string(old.path()).unwrap(), expected);
+        }
+    }
 
     #[test]
     fn text_line_shows_time_port_direction_verdict_and_headers() {

@@ -3,6 +3,7 @@
 use std::io::Write;
 use std::path::Path;
 
+use atomic_file::Mode;
 use proto::v1::{HashStateRequest, SnapshotRequest};
 use serde::Serialize;
 
@@ -47,7 +48,7 @@ pub(super) async fn snapshot<W: Write>(
         return Err(Failure::Incomplete { what: "the snapshot" });
     }
     content.extend_from_slice(&digest);
-    std::fs::write(file, &content)
+    atomic_file::save(file, Mode::USUAL, &content)
         .map_err(|source| Failure::Write { path: file.to_owned(), source })?;
     let (name, count) = (file.display().to_string(), content.len() as u64);
     let text = format!("saved {} in {name}\n", byte_size(count));
