@@ -35,7 +35,7 @@ pub fn site(input: &[u8]) -> Outcome {
             Err(error) => assert_printable(&error),
         }
     }
-    if let Err(error) = site::vlan_table::read(&text) {
+    if let Err(error) = site::vlan_table::read(&text, &[]) {
         assert_printable(&error);
     }
     if let Some(lineage) = Lineage::parse(&text) {

@@ -57,6 +57,9 @@ pub(crate) struct Apply {
     /// Remove your objects that the document does not name
     #[arg(long)]
     pub(crate) prune: bool,
+    /// With --prune: change nothing if more than this many objects would be removed
+    #[arg(long, value_name = "COUNT", requires = "prune")]
+    pub(crate) max_prune: Option<usize>,
     /// With --prune: let an empty document remove every object
     #[arg(long, requires = "prune")]
     pub(crate) allow_empty: bool,

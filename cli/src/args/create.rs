@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use bridge_model::site::vlan_table::NamedColumn;
 use clap::Args;
 
 use super::ChangeOptions;
@@ -15,7 +16,7 @@ use super::objects::{Subject, subject};
     sluice create vlanLinks/gw/10 bridge=web\n  \
     sluice create vlans 100-199 vni={vid+10000} labels.tenant=blue\n  \
     sluice create vlans -f vlans.csv --dry-run\n  \
-    sluice create vlans -f netbox.json vni={vid+10000} --owner netbox --prune\n\n\
+    sluice create vlans -f netbox.json vni={vid+10000} --owner netbox --prune --max-prune 10\n\n\
     `vlans` creates a VLAN link and a bridge for each VID. The bridge is named vlan{vid} unless\n\
     bridge= says otherwise. With several gateway bridges, write gw/100-199.\n\n\
     `vlans -f` reads CSV with the columns vid, name, vni and description, or NetBox's CSV or JSON.\n\
@@ -33,6 +34,12 @@ pub(crate) struct Create {
     /// With `vlans -f`: remove your VLANs of that gateway bridge that the table does not list
     #[arg(long, requires = "file", requires = "object")]
     pub(crate) prune: bool,
+    /// With --prune: change nothing if more than this many VLANs would be removed
+    #[arg(long, value_name = "COUNT", requires = "prune")]
+    pub(crate) max_prune: Option<usize>,
+    /// With `vlans -f`: the column or JSON field that holds a key, as in vid=ID; `vni=` says that none does
+    #[arg(long, value_name = "KEY=HEADING", requires = "file", requires = "object")]
+    pub(crate) column: Vec<NamedColumn>,
     #[command(flatten)]
     pub(crate) change: ChangeOptions,
 }

@@ -55,6 +55,7 @@ pub(super) async fn apply<W: Write>(
         force: change.force,
     };
     let plan = call(client, &document, "apply", request::with_long_answer(request.clone())).await?;
+    prune::check_limit(&plan, given.max_prune)?;
     let omissions = if given.prune { None } else { omissions::find(&plan, &document) };
     let length = Length::of(out.format, change.dry_run);
     if change.dry_run {

@@ -119,12 +119,12 @@ impl<'a> Change<'a> {
         Ok(ChangeResponse { traffic: plan.traffic, ..send(attempt).await? })
     }
 
-    /// The owner that the change is made as, or an empty text. Only the daemon knows that of the credential.
-    pub(super) async fn acting_owner(&self) -> Result<String, Failure> {
+    /// The owner that the change is made as, or an empty text. Only the daemon knows that of the credential, and it
+    /// tells from release 0.4.0 on.
+    pub(super) async fn acting_owner(&self) -> Result<Option<String>, Failure> {
         let attempt =
             Attempt { identity: &Identity::NONE, validate_only: true, expected_revision: 0 };
-        let owner = self.send(attempt, "look up the owner", &[]).await?.acting_owner;
-        owner.ok_or_else(|| request::upgrade_required("this member", "cannot prune VLANs"))
+        Ok(self.send(attempt, "look up the owner", &[]).await?.acting_owner)
     }
 
     async fn send(

@@ -5,6 +5,7 @@ mod resources;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use bridge_model::preflight::capacity::check_entries;
 use bridge_model::preflight::truncation::{self, Truncation};
 use bridge_model::replicated::Object;
 use bridge_model::site::{self, SiteErrors};
@@ -33,7 +34,11 @@ impl Document {
     pub(super) async fn read_sites(client: &Client, paths: &[PathBuf]) -> Result<Self, Failure> {
         let mut parts: Vec<_> =
             paths.iter().map(|path| Self::read_site(path)).collect::<Result<_, _>>()?;
-        if parts.iter().any(|part| part.text.contains("vlans")) {
+        // A document with too many objects is not parsed here, and the daemon refuses it as quickly.
+        let has_vlans = |part: &Self| {
+            part.text.contains("vlans") && check_entries(&Topology::default(), &part.text).is_ok()
+        };
+        if parts.iter().any(has_vlans) {
             let existing = get::list(client, Kind::GatewayBridge).await?.resources;
             let names = existing.iter().filter_map(|it| it.name.split_once('/')?.1.parse().ok());
             let new = parts.iter().flat_map(|part| site::gateway_bridges(&part.text));
@@ -89,7 +94,7 @@ impl Document {
     /// The failure for the document's mistakes.
     pub(super) fn invalid(&self, errors: &SiteErrors) -> Failure {
         let name = &self.name;
-        Failure::Site(match site::vlan_table::read(&self.text) {
+        Failure::Site(match site::vlan_table::read(&self.text, &[]) {
             Ok(_) => format!(
                 "{name} is a table of VLANs, not a site document\n  import it with `sluice create vlans -f FILE`"
             ),

@@ -69,6 +69,9 @@ use crate::output::{Format, Output};
 /// Maximum size of an input document, equal to the API's limit.
 const DOCUMENT_BYTES_MAX: u64 = bridge_model::preflight::capacity::DOCUMENT_BYTES as u64;
 
+/// The first bytes of a ZIP archive (.xlsx, .ods) and of a compound file (.xls).
+const WORKBOOK_SIGNATURES: [&[u8]; 2] = [b"PK\x03\x04", b"\xd0\xcf\x11\xe0"];
+
 /// Dispatches the parsed command.
 pub(crate) fn run<W: Write>(arguments: Arguments, mut output: Output<W>) -> Result<Exit, Failure> {
     let out = &mut output;
@@ -202,6 +205,12 @@ impl Document {
         }
         let name =
             if path == Path::new("-") { "stdin".to_owned() } else { path.display().to_string() };
+        if WORKBOOK_SIGNATURES.iter().any(|signature| bytes.starts_with(signature)) {
+            return Err(Failure::Site(format!(
+                "{name} is a workbook (Excel or OpenDocument) or an archive, not text\n  \
+                 save the sheet as \"CSV UTF-8\", and import that with `sluice create vlans -f FILE`"
+            )));
+        }
         let text = bridge_model::text::decode(&bytes)
             .map_err(|why| Failure::NotText { path: path.to_owned(), why })?;
         Ok(Self::new(name, text))

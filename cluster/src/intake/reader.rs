@@ -115,7 +115,9 @@ impl Reader {
     }
 
     fn too_long(&self, part: &str) -> Failure {
-        bad(part, &format!("it is longer than the limit of {} bytes", self.max_len)).into()
+        let why =
+            format!("it is longer than the limit of {} bytes: send it in parts", self.max_len);
+        bad(part, &why).into()
     }
 }
 

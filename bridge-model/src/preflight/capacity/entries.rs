@@ -3,7 +3,7 @@
 use granit_parser::{Event, Parser};
 
 use super::{COUNT_LIMITS, DOCUMENT_VALUES, Excess};
-use crate::topology::Topology;
+use crate::topology::{Kind, Topology};
 
 /// Documents shorter than this are not scanned. They cannot exceed a count limit, because an entry takes at least ten
 /// bytes.
@@ -40,6 +40,8 @@ pub(super) fn scan(before: &Topology, text: &str, values_max: usize) -> Result<(
         }
         match event {
             Event::Scalar(key, ..) if depth == 1 => {
+                // Each entry of `vlans` is at least one VLAN link.
+                let key = if key == "vlans" { Kind::VlanLink.collection() } else { &*key };
                 list = COUNT_LIMITS.iter().position(|of| of.kind.collection() == key);
             }
             Event::MappingStart(..) | Event::SequenceStart(..) => depth += 1,

@@ -110,6 +110,9 @@ fn oversized_list_is_refused_before_full_parse() {
     assert_eq!(check_entries(&zones(4200), &document(4200)), Ok(()));
     let names = format!("tunnelZones: [{}", "zone,".repeat(10_000));
     assert_eq!(check_entries(&zones(0), &names), excess);
+    let vlans = format!("vlans: [{}", "1,".repeat(100_002));
+    let excess = Err(Excess::Count { kind: Kind::VlanLink, limit: 100_000 });
+    assert_eq!(check_entries(&zones(0), &vlans), excess);
 }
 
 #[test]

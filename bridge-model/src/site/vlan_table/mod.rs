@@ -1,5 +1,6 @@
 //! Tables of VLANs: CSV as spreadsheets and NetBox save it, and the JSON of NetBox's API.
 
+mod columns;
 mod csv;
 mod header;
 mod netbox;
@@ -9,8 +10,9 @@ mod tests;
 use std::collections::BTreeMap;
 use std::fmt;
 
+pub use self::columns::{Column, NamedColumn};
 pub use self::csv::line as csv_line;
-pub use self::header::Column;
+pub use self::netbox::is_json;
 use super::vlans::fill_vid;
 use crate::text::{Quoted, parse_number};
 use crate::topology::Metadata;
@@ -27,6 +29,27 @@ pub struct Table {
     pub rows: Vec<Row>,
     /// The headings of a CSV file that mean nothing here.
     pub ignored: Vec<String>,
+    pub open_end: Option<OpenEnd>,
+}
+
+/// The last row of a CSV file has no line end. Some programs save files so, and so does a full disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OpenEnd {
+    /// The number of that row.
+    pub row: usize,
+    /// The meaning of its last cell.
+    pub column: Option<Column>,
+}
+
+impl OpenEnd {
+    /// The refusal of the file, for a further `sign` that it was cut off.
+    pub fn cut(self, sign: &str) -> InvalidTable {
+        let why = format!(
+            "the file looks cut off: this row has no line end, and {sign}\n\
+             fetch or save the file again; if it is whole, add the line end"
+        );
+        InvalidTable::at(self.row, why)
+    }
 }
 
 /// One VLAN. A field is `None` if the file does not speak of it.
@@ -61,13 +84,42 @@ impl InvalidTable {
 /// The text of a row in each known column.
 type Cells = BTreeMap<Column, String>;
 
-/// Reads a table in either format.
-pub fn read(text: &str) -> Result<Table, InvalidTable> {
-    let mut builder = Builder::default();
-    if netbox::is_json(text) {
-        netbox::read(text, &mut builder)?;
+/// Reads a table in either format. `named` has the columns whose headings the user has given.
+pub fn read(text: &str, named: &[NamedColumn]) -> Result<Table, InvalidTable> {
+    read_table(text, named)
+        .map_err(|why| other_format(text).map_or(why, |it| InvalidTable(it.to_owned())))
+}
+
+/// Describes a text that people take for a table of VLANs, and that is none.
+fn other_format(text: &str) -> Option<&'static str> {
+    let lines: Vec<_> =
+        text.lines().take(50).map(|line| line.trim().to_ascii_lowercase()).collect();
+    let is_rule = |line: &str| line.contains("----") && line.chars().all(|c| "-+=| ".contains(c));
+    let is_listing = |pair: &[String]| {
+        pair[0].contains("vlan") && is_rule(&pair[1]) && !pair[0].starts_with('|')
+    };
+    let is_command =
+        |line: &String| ["show vlan", "sh vlan", "display vlan"].iter().any(|it| line.contains(it));
+    if text.trim_start().starts_with('<') {
+        Some(
+            "it is a web page or an XML workbook, not a table: check the address, or save it as \"CSV UTF-8\"",
+        )
+    } else if lines.iter().take(3).any(is_command) || lines.windows(2).any(is_listing) {
+        Some(
+            "it is the output of a switch's `show vlan`, which also lists the switch's own VLANs\n\
+             copy those that you want into a file with the header vid,name and commas between the cells",
+        )
     } else {
-        header::read(text, &mut builder)?;
+        None
+    }
+}
+
+fn read_table(text: &str, named: &[NamedColumn]) -> Result<Table, InvalidTable> {
+    let mut builder = Builder::default();
+    if is_json(text) {
+        netbox::read(text, named, &mut builder)?;
+    } else {
+        header::read(text, named, &mut builder)?;
     }
     let Builder { table, mistakes } = builder;
     if !mistakes.is_empty() {
@@ -110,7 +162,9 @@ fn rows(number: usize, cells: &Cells) -> Result<Vec<Row>, String> {
         let name = given(column).map(str::parse::<Name>).transpose();
         name.map_err(|why| format!("{} {why}", column.heading()))
     };
-    let vids = given(Column::Vid).ok_or("the VID is missing: fill it in, or remove the row")?;
+    let vids = given(Column::Vid).ok_or(
+        "the VID is missing: fill it in, remove the row, or name its column with --column vid=",
+    )?;
     let (first, last) = vids.split_once(['-', '–']).unwrap_or((vids, vids));
     let range = vid(first).zip(vid(last)).filter(|(first, last)| first <= last);
     let (first, last) = range.ok_or_else(|| not_a(vids, "VID from 1 to 4094"))?;

@@ -1,4 +1,4 @@
-//! The risk of `apply --prune` in a site that is too small to lose many objects.
+//! The safeguards of `apply --prune` against removing too much.
 
 use bridge_model::preflight::capacity;
 use proto::v1::ApplyResponse;
@@ -7,6 +7,17 @@ use proto::v1::difference::Kind;
 use super::super::Document;
 use super::super::confirm::MANY;
 use super::count;
+use crate::failure::Failure;
+
+/// Refuses a plan that removes more than `most` objects.
+pub(super) fn check_limit(plan: &ApplyResponse, most: Option<usize>) -> Result<(), Failure> {
+    let removed = count(plan, Kind::Removed);
+    let Some(most) = most.filter(|most| removed > *most) else { return Ok(()) };
+    Err(Failure::Site(format!(
+        "the document lacks {removed} of your objects, and --max-prune is {most}\n  \
+         nothing was changed; `sluice diff --prune -f FILE` lists them"
+    )))
+}
 
 /// Describes the removal of at least half of the site, unless its size alone makes it a risk.
 pub(super) fn risk(plan: &ApplyResponse, document: &Document) -> Option<String> {
@@ -30,6 +41,17 @@ mod tests {
         let site = |count| bridges(count).site().unwrap();
         let differences = site(before).diff(&site(after)).iter().map(Into::into).collect();
         risk(&ApplyResponse { differences, ..ApplyResponse::default() }, &bridges(after))
+    }
+
+    #[test]
+    fn prune_stops_at_its_limit() {
+        let omitted = Some(proto::v1::OmittedDifferences { removed: 3, ..Default::default() });
+        let plan = ApplyResponse { omitted, ..ApplyResponse::default() };
+
+        assert_eq!(
+            [None, Some(3), Some(2)].map(|most| check_limit(&plan, most).is_ok()),
+            [true, true, false]
+        );
     }
 
     #[test]

@@ -49,7 +49,11 @@ pub(in crate::commands) fn text(site: &Topology, links: &[&VlanLink]) -> String 
     header.into_iter().chain(rows).collect()
 }
 
-fn cell(site: &Topology, link: &VlanLink, column: Column) -> Option<String> {
+pub(in crate::commands) fn cell(
+    site: &Topology,
+    link: &VlanLink,
+    column: Column,
+) -> Option<String> {
     Some(match column {
         Column::Vid => link.key.vid.to_string(),
         Column::Name => vlan_names::name(site, link).to_owned(),

@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bridge_model::replicated::Object;
-use bridge_model::site::vlan_table::{InvalidTable, Row};
+use bridge_model::site::vlan_table::{InvalidTable, Row, Table};
 use bridge_model::text::abridge;
 use bridge_model::topology::{Bridge, Kind, LinkKey, Metadata, ObjectRef, Topology, VlanLink};
 use bridge_model::types::{Name, Vni};
 
 use super::super::assignment::{Assignment, for_vid};
 use super::super::{delete, set, vlan_names, vlan_range};
+use super::safeguards::Networks;
 use super::{LISTED_MAX, invalid};
 use crate::failure::Failure;
 
@@ -20,8 +21,10 @@ pub(super) struct Import<'a> {
     pub(super) source: &'a str,
     /// `KEY=VALUE` for every VLAN. A cell that is filled in takes precedence.
     pub(super) assignments: &'a [String],
-    /// The owner whose unlisted VLANs are removed; empty for those without one.
-    pub(super) pruned_owner: Option<&'a str>,
+    /// The owner that the import acts as, or an empty text.
+    pub(super) owner: &'a str,
+    /// The most unlisted VLANs of that owner that may be removed; `None` if they stay.
+    pub(super) prune_max: Option<usize>,
 }
 
 #[derive(Debug, Default)]
@@ -33,8 +36,8 @@ pub(super) struct Merged {
 }
 
 impl Import<'_> {
-    pub(super) fn merge(&self, rows: &[Row]) -> Result<Merged, Failure> {
-        let rows = self.by_link(rows)?;
+    pub(super) fn merge(&self, table: &Table) -> Result<Merged, Failure> {
+        let rows = self.by_link(&table.rows)?;
         let gateways: BTreeSet<_> = rows.keys().map(|key| &key.gateway_bridge).collect();
         let (pruned, kept): (Vec<&VlanLink>, Vec<_>) =
             self.site.vlan_links.values().partition(|it| {
@@ -42,13 +45,22 @@ impl Import<'_> {
                     && !rows.contains_key(&it.key)
                     && self.may_prune(&ObjectRef::new(Kind::VlanLink, &it.key))
             });
-        // Equal names must not join two VLANs into one network.
+        self.check_end(table, &rows, &pruned)?;
+        self.check_prune(&pruned)?;
+        // Equal names must not join two networks into one.
         let mut taken: BTreeSet<Name> = kept.iter().map(|link| link.bridge.clone()).collect();
         taken.extend(rows.values().filter_map(|row| row.bridge.clone()));
+        let networks = Networks::new(self, &pruned);
         let (mut merged, mut vnis) = (Merged::default(), Vnis::default());
+        let mut passed_over = BTreeSet::new();
         for (key, row) in &rows {
             let mut assignments = for_vid(self.assignments, row.vid)?;
-            let name = self.bridge_name(key, row, &assignments, &taken)?;
+            let vni = row.vni.or_else(|| assigned_vni(&assignments));
+            let name = self.bridge_name(key, row, &assignments, |name| {
+                let is_network = !taken.contains(name) && networks.has(name, vni);
+                passed_over.extend(is_network.then(|| name.clone()));
+                !is_network && !taken.contains(name)
+            })?;
             taken.insert(name.clone());
             assignments.retain(|it| !matches!(it.key(), "bridge" | "gatewayBridge"));
             for object in self.objects(key, name, row, assignments)? {
@@ -73,6 +85,14 @@ impl Import<'_> {
             let names = abridge(staying, LISTED_MAX);
             merged.notes.push(format!("bridges that are in use or not yours stay: {names}"));
         }
+        if !passed_over.is_empty() {
+            merged.notes.push(format!(
+                "new VLANs do not lead into these bridges of their names, which are in use: {}. To join \
+                 one, name it in the column `bridge`",
+                abridge(passed_over, LISTED_MAX)
+            ));
+        }
+        self.check_vnis(&merged, &vnis.rows)?;
         Ok(merged)
     }
 
@@ -81,7 +101,8 @@ impl Import<'_> {
     }
 
     fn may_prune(&self, object: &ObjectRef) -> bool {
-        self.pruned_owner == Some(self.site.owner_of(object).map_or("", Name::as_str))
+        self.prune_max.is_some()
+            && self.owner == self.site.owner_of(object).map_or("", Name::as_str)
     }
 
     fn by_link<'r>(&self, rows: &'r [Row]) -> Result<BTreeMap<LinkKey, &'r Row>, Failure> {
@@ -111,7 +132,7 @@ impl Import<'_> {
         key: &LinkKey,
         row: &Row,
         assignments: &[Assignment],
-        taken: &BTreeSet<Name>,
+        is_free: impl FnMut(&Name) -> bool,
     ) -> Result<Name, Failure> {
         let given = assignments.iter().rfind(|it| it.key() == "bridge").and_then(Assignment::text);
         let given = given.map(str::parse::<Name>).transpose();
@@ -119,8 +140,8 @@ impl Import<'_> {
         let mut names = vlan_names::bridge_names(row.name.as_deref().unwrap_or_default(), key);
         (row.bridge.clone().or(given))
             .or_else(|| Some(self.site.vlan_links.get(key)?.bridge.clone()))
-            .or_else(|| names.find(|name| !taken.contains(name)))
-            .ok_or_else(|| self.mistake(row, "another VLAN has its name: choose a new one"))
+            .or_else(|| names.find(is_free))
+            .ok_or_else(|| self.mistake(row, "another network has its name: choose a new one"))
     }
 
     /// Returns the link and the bridge of a row.
@@ -174,6 +195,11 @@ impl Import<'_> {
             assigned(Object::Bridge(bridge).with_metadata(of_bridge), false)?,
         ])
     }
+}
+
+fn assigned_vni(assignments: &[Assignment]) -> Option<Vni> {
+    let text = assignments.iter().rfind(|it| it.key() == "vni")?.text()?;
+    Vni::new(text.parse().ok()?).ok()
 }
 
 /// The VNIs of the rows so far, each with the number of its row.

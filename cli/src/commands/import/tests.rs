@@ -3,6 +3,8 @@ use bridge_model::topology::Topology;
 
 use super::*;
 
+const PRUNE_MAX: usize = 3;
+
 fn site(objects: &str) -> Topology {
     site::parse("test", &format!("gatewayBridges: [{{name: gw}}]\n---\n{objects}")).unwrap()
 }
@@ -14,8 +16,10 @@ fn imported(
     pruned_owner: Option<&str>,
 ) -> Result<Topology, Failure> {
     let assignments: Vec<_> = keys.split_whitespace().map(str::to_owned).collect();
-    let import = Import { site, source: "t.csv", assignments: &assignments, pruned_owner };
-    let Merged { objects, removed, .. } = import.merge(&vlan_table::read(table).unwrap().rows)?;
+    let (owner, prune_max) = (pruned_owner.unwrap_or_default(), pruned_owner.map(|_| PRUNE_MAX));
+    let import = Import { site, source: "t.csv", assignments: &assignments, owner, prune_max };
+    let table = vlan_table::read(table, &[]).map_err(|why| invalid("t.csv", &why))?;
+    let Merged { objects, removed, .. } = import.merge(&table)?;
     let mut site = site.clone();
     for object in objects.into_values() {
         site.put(object);
@@ -64,7 +68,7 @@ fn renamed_vlan_keeps_its_bridge_and_its_other_keys() {
 #[test]
 fn arguments_fill_empty_cells() {
     let after =
-        imported(&site(""), "vid,vni\n1,7\n2,", "vni={vid+10} labels.a=b gatewayBridge=gw", None);
+        imported(&site(""), "vid,vni\n1,7\n2,\n", "vni={vid+10} labels.a=b gatewayBridge=gw", None);
 
     let expected = "vlans: [{vid: 1, vni: 7, labels: a=b}, {vid: 2, vni: 12, labels: a=b}]";
     assert_eq!(after.unwrap(), site(expected));
@@ -78,7 +82,7 @@ fn prune_removes_only_the_owners_unlisted_vlans_of_that_gateway_bridge() {
          - {gatewayBridge: far, vid: 5, owner: me}",
     );
     let gone = |owner| {
-        let after = imported(&before, "vid\n1", "gatewayBridge=gw", owner).unwrap();
+        let after = imported(&before, "vid\n1\n", "gatewayBridge=gw", owner).unwrap();
         let gone = before.objects().filter(|object| after.object(object).is_none());
         gone.map(|object| object.to_string()).collect::<Vec<_>>().join(" ")
     };
@@ -99,4 +103,63 @@ fn conflict_between_rows_names_both() {
         let error = imported(&site(""), table, "", None).unwrap_err().to_string();
         assert!(error.contains(words), "{error}");
     }
+}
+
+#[test]
+fn name_alone_joins_no_bridge_that_is_in_use() {
+    let port = "accessPorts: [{name: p, bridge: db}]";
+    for (objects, expected) in [
+        ("bridges: [{name: db}]", "db"),
+        ("bridges: [{name: db, vni: 10300}]", "db"),
+        ("bridges: [{name: db, vni: 7001}]", "vlan300"),
+        ("bridges: [{name: db, owner: other}]", "vlan300"),
+        (&format!("bridges: [{{name: db}}]\n{port}"), "vlan300"),
+        ("bridges: [{name: db, vni: 1}, {name: vlan300, vni: 2}]", "gw-vlan300"),
+        // The VLAN has only changed its VID.
+        (&format!("vlans: [{{vid: 200, name: db, vni: 7001}}]\n{port}"), "db"),
+    ] {
+        let after = imported(&site(objects), "vid,name\n300,db\n", "vni={vid+10000}", Some(""));
+
+        let bridges: Vec<_> =
+            after.unwrap().vlan_links.values().map(|it| it.bridge.to_string()).collect();
+        assert_eq!(bridges, [expected], "{objects}");
+    }
+}
+
+#[test]
+fn only_the_column_bridge_joins_a_network_that_has_the_vni() {
+    let before = site("bridges: [{name: db, vni: 7}]\naccessPorts: [{name: p, bridge: db}]");
+
+    let refused = imported(&before, "vid,name,vni\n300,db,7\n", "", None).unwrap_err().to_string();
+    let after = imported(&before, "vid,vni,bridge\n300,7,db\n", "", None).unwrap();
+
+    assert!(refused.contains("row 2: VNI 7 belongs to bridges/db"), "{refused}");
+    assert_eq!((after.vlan_links.len(), after.bridges), (1, before.bridges));
+}
+
+#[test]
+fn table_that_is_cut_within_any_row_changes_nothing() {
+    for whole in [
+        "vid,name,vni,description\n300,a,10300,Floor 1\n301,b,10301,Floor 1\n302,c,10302,Floor 2\n",
+        "Name,VLAN ID,VNI\r\nb,301,7\r\na,300,10300\r\nc,30,10030\r\n",
+        "vid,vni,Last updated\n300,10300,2025-01-01\n301,10301,2025-01-01\n",
+        "vid\n3\n30\n300\n",
+    ] {
+        let before = imported(&site(""), whole, "", None).unwrap();
+        for len in (0..whole.len()).filter(|len| !whole[..*len].ends_with(['\r', '\n'])) {
+            let after = imported(&before, &whole[..len], "", Some(""));
+            assert!(after.ok().is_none_or(|it| it == before), "{}", &whole[..len]);
+        }
+        assert_eq!(imported(&before, whole.trim_end(), "", Some("")).unwrap(), before);
+    }
+}
+
+#[test]
+fn prune_stops_at_its_limit() {
+    let before = site("vlans: [{vid: 1-5}]");
+
+    let refused = imported(&before, "vid\n1\n", "", Some("")).unwrap_err().to_string();
+
+    assert!(refused.contains("lacks 4 of your VLANs, and --max-prune is 3: 2, 3, 4"), "{refused}");
+    assert_eq!(imported(&before, "vid\n1-2\n", "", Some("")).unwrap().vlan_links.len(), 2);
 }

@@ -1,0 +1,116 @@
+//! The checks that keep an import from joining, renumbering or removing what the table does not mean.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bridge_model::site::vlan_table::{Column, InvalidTable, Row, Table};
+use bridge_model::text::{Quoted, abridge};
+use bridge_model::topology::{Kind, LinkKey, ObjectRef, VlanLink};
+use bridge_model::types::{Name, Vni};
+
+use super::super::delete;
+use super::super::get::vlans_csv;
+use super::merge::{Import, Merged};
+use super::{LISTED_MAX, invalid};
+use crate::failure::Failure;
+
+/// The bridges that are networks of their own, which a VLAN does not join for having their name.
+pub(super) struct Networks<'a> {
+    import: &'a Import<'a>,
+    in_use: BTreeSet<&'a Name>,
+    /// The bridges of pruned links. A VLAN that gets another VID under the same name takes its bridge along.
+    released: BTreeSet<&'a Name>,
+}
+
+impl<'a> Networks<'a> {
+    pub(super) fn new(import: &'a Import<'a>, pruned: &[&'a VlanLink]) -> Self {
+        let released = pruned.iter().map(|link| &link.bridge).collect();
+        Self { import, in_use: delete::bridges_in_use(import.site).collect(), released }
+    }
+
+    /// Whether the bridge `name` is such a network, for a VLAN that is to have `vni`.
+    pub(super) fn has(&self, name: &Name, vni: Option<Vni>) -> bool {
+        let Import { site, owner, .. } = self.import;
+        let Some(bridge) = site.bridges.get(name) else { return false };
+        let of_bridge = site.owner_of(&ObjectRef::new(Kind::Bridge, name));
+        let is_used = self.in_use.contains(name) || bridge.vni.is_some_and(|own| Some(own) != vni);
+        of_bridge.is_some_and(|it| it.as_str() != *owner)
+            || is_used && !self.released.contains(name)
+    }
+}
+
+impl Import<'_> {
+    /// Refuses a table without a last line end, if the site has what would have followed.
+    pub(super) fn check_end(
+        &self,
+        table: &Table,
+        rows: &BTreeMap<LinkKey, &Row>,
+        pruned: &[&VlanLink],
+    ) -> Result<(), Failure> {
+        let last = rows.iter().find(|(_, row)| Some(**row) == table.rows.last());
+        let (Some(end), Some((key, row))) = (table.open_end, last) else { return Ok(()) };
+        let refuse = |sign: String| Err(invalid(self.source, &end.cut(&sign)));
+        // In a sorted table, a VLAN that is missing between two rows was left out on purpose.
+        let first = table.rows.first().filter(|_| table.rows.is_sorted_by_key(|it| it.vid));
+        let is_between =
+            |link: &VlanLink| first.is_some_and(|it| (it.vid..row.vid).contains(&link.key.vid));
+        if let Some(link) = pruned.iter().find(|link| !is_between(link)) {
+            return refuse(format!("VLAN {} would be pruned", link.key.vid));
+        }
+        let read = end.column.and_then(|column| {
+            let known = vlans_csv::cell(self.site, self.site.vlan_links.get(key)?, column)?;
+            Some((cell(row, column)?, known))
+        });
+        match read {
+            Some((read, known)) if known.starts_with(&read) && known != read => {
+                refuse(format!("{} is the beginning of {}", Quoted(&read), Quoted(&known)))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn check_prune(&self, pruned: &[&VlanLink]) -> Result<(), Failure> {
+        let Some(most) = self.prune_max.filter(|most| pruned.len() > *most) else { return Ok(()) };
+        Err(Failure::Site(format!(
+            "{} lacks {} of your VLANs, and --max-prune is {most}: {}\n  \
+             nothing was changed; check the table, or raise --max-prune",
+            self.source,
+            pruned.len(),
+            abridge(pruned.iter().map(|link| link.key.vid), LISTED_MAX)
+        )))
+    }
+
+    /// Refuses a row whose VNI is that of a bridge outside the table. `rows` has the row of each VNI.
+    pub(super) fn check_vnis(
+        &self,
+        merged: &Merged,
+        rows: &BTreeMap<Vni, usize>,
+    ) -> Result<(), Failure> {
+        for bridge in self.site.bridges.values() {
+            let Some((vni, row)) = bridge.vni.and_then(|vni| rows.get_key_value(&vni)) else {
+                continue;
+            };
+            let object = ObjectRef::new(Kind::Bridge, &bridge.name);
+            if !merged.objects.contains_key(&object) && !merged.removed.contains(&object) {
+                let why = format!(
+                    "VNI {vni} belongs to {object}: to join that network, write {} in the column `bridge`",
+                    bridge.name
+                );
+                return Err(invalid(self.source, &InvalidTable::at(*row, why)));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The text of a cell whose beginning alone is a valid value. A shortened VID names another VLAN.
+fn cell(row: &Row, column: Column) -> Option<String> {
+    match column {
+        Column::Name => row.name.clone(),
+        Column::Description => row.description.clone(),
+        Column::Vni => {
+            row.has_vni_cell.then(|| row.vni.map(|vni| vni.to_string()).unwrap_or_default())
+        }
+        Column::Bridge => row.bridge.as_ref().map(ToString::to_string),
+        Column::Vid | Column::GatewayBridge | Column::InnerVid => None,
+    }
+}
