@@ -72,8 +72,7 @@ impl GatewayCluster for ClusterService {
         request: Request<v1::GetClusterRequest>,
     ) -> Result<Response<v1::Cluster>, Status> {
         caller::authorise_read(request.extensions(), path::GET)?;
-        let cluster = overview::cluster(&*self.backend, self.host.applied());
-        Ok(Response::new(overview::for_client(cluster, request.metadata())))
+        Ok(Response::new(overview::cluster(&*self.backend, self.host.applied())))
     }
 
     async fn init_cluster(

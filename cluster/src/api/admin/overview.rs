@@ -13,7 +13,6 @@ use failover::coverage::{Coverage, VlanState, VlanVerdict};
 use proto::replicated::member_role_number;
 use proto::v1;
 use proto::v1::cluster::Health;
-use tonic::metadata::MetadataMap;
 
 use super::super::{Backend, MemberRefusal, health, site_verdict, wire};
 use super::{member_errors, rebalance, redundancy};
@@ -65,17 +64,6 @@ pub(super) fn cluster(backend: &dyn Backend, applied: Revision) -> v1::Cluster {
             .map(|(.., macs)| macs.len() as u64)
             .reduce(u64::saturating_add),
     }
-}
-
-/// Spares `sluice` 0.2.0 the health that it cannot print. Releases before 0.4.0 all send tonic's default user agent,
-/// and nothing else tells them apart.
-pub(super) fn for_client(mut cluster: v1::Cluster, request: &MetadataMap) -> v1::Cluster {
-    let is_old =
-        request.get("user-agent").is_some_and(|agent| agent.as_bytes().starts_with(b"tonic/"));
-    if is_old && cluster.health() == Health::Failed {
-        cluster.set_health(Health::Degraded);
-    }
-    cluster
 }
 
 /// Returns the fail-over timers of the current assignment. Without arbiters no leases are needed, so the site's timers

@@ -207,7 +207,7 @@ fn df_assignments(generation: u64, designated: u64, backup: Option<u64>) -> Arc<
 }
 
 #[tokio::test]
-async fn client_that_may_be_of_release_0_2_gets_a_health_that_it_knows() {
+async fn every_client_is_told_of_an_outage() {
     let served = serve().await;
     served.apply(document(SHARED)).await.unwrap();
     served.apply(document(&SHARED.replace("p0}", "p0, allowed: [11]}"))).await.unwrap();
@@ -217,7 +217,7 @@ async fn client_that_may_be_of_release_0_2_gets_a_health_that_it_knows() {
     let old = served.cluster.clone().get_cluster(v1::GetClusterRequest {}).await.unwrap();
     let (_, _, other) = served.http("GET /v1/cluster", "").await;
 
-    assert_eq!(old.get_ref().health(), Health::Degraded);
+    assert_eq!(old.get_ref().health(), Health::Failed);
     assert!(old.get_ref().notes[0].ends_with("[VLANS_DOWN]"), "{old:?}");
     assert_eq!([&other["health"], &other["vlans"]["state"]], ["HEALTH_FAILED", "down"]);
 }
