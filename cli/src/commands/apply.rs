@@ -21,6 +21,7 @@ use tonic::Request;
 
 use super::change::Change;
 use super::check::format_errors;
+use super::confirm::{Audience, MANY};
 use super::history::deadline_text;
 use super::plan::{Length, Plan, accept};
 use super::{Document, request};
@@ -38,7 +39,7 @@ pub(super) async fn apply<W: Write>(
 ) -> Result<Exit, Failure> {
     let document = Document::read_sites(client, &given.file).await?;
     let command = ["apply", if given.prune { "--prune" } else { "" }, document.text.as_str()];
-    let change = Change::new(client, &given.change, &command).await?;
+    let mut change = Change::new(client, &given.change, &command).await?;
     if let Some(exit) = change.report_if_repeated(out).await? {
         return Ok(exit);
     }
@@ -75,10 +76,11 @@ pub(super) async fn apply<W: Write>(
     if let Some(omissions) = &omissions {
         print_note(&omissions.warning);
     }
-    if change.may_ask {
-        let mut risks = Plan::from(&plan).risks();
-        risks.extend(omissions.filter(|it| it.unbinds).map(|_| "unbinds a port".to_owned()));
-        risks.extend(prune::risk(&plan, &document));
+    let unbinding = omissions.filter(|it| it.unbinds).map(|_| "unbinds a port".to_owned());
+    let own_risks: Vec<_> = unbinding.into_iter().chain(prune::risk(&plan, &document)).collect();
+    change.ask_script_if(!own_risks.is_empty() || count(&plan, Kind::Removed) >= MANY);
+    if change.audience == Audience::Person {
+        let risks = [Plan::from(&plan).risks(), own_risks].concat();
         if out.format.is_text() && io::stdout().is_terminal() {
             accept(&risks)?;
         } else {

@@ -1,5 +1,7 @@
 //! Confirmation prompts for irreversible operations.
 
+mod caller;
+
 use std::io::{self, BufRead as _, IsTerminal as _, Write as _};
 
 use crate::failure::Failure;
@@ -10,6 +12,30 @@ pub(super) const MANY: usize = 10;
 /// Whether stdin and stderr are terminals, so that a prompt can be answered.
 pub(super) fn is_interactive() -> bool {
     io::stdin().is_terminal() && io::stderr().is_terminal()
+}
+
+/// The party that would answer a question before a change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Audience {
+    /// There is no terminal, or `--yes` has answered.
+    Absent,
+    /// A script that was started from a terminal. It gets only the questions about bulk removals and unbound ports,
+    /// since it may have been written for a release that had no others.
+    Script,
+    Person,
+}
+
+impl Audience {
+    /// `is_answered` says that no question is needed.
+    pub(super) fn find(is_answered: bool) -> Self {
+        if is_answered || !is_interactive() {
+            Self::Absent
+        } else if caller::is_script() {
+            Self::Script
+        } else {
+            Self::Person
+        }
+    }
 }
 
 /// Prompts for a harmless action; an empty answer means yes.

@@ -9,6 +9,7 @@ use proto::v1::DeleteResourceRequest;
 use proto::v1::batch_change_request::step::Step;
 
 use super::change::Change;
+use super::confirm::MANY;
 use super::vlan_range::VlanRange;
 use super::{Document, get};
 use crate::args::Delete;
@@ -42,7 +43,7 @@ pub(super) async fn run<W: Write>(
     let mut command = vec!["delete", selector.as_str()];
     command.extend(document.iter().map(|document| document.text.as_str()));
     command.extend(given.objects.iter().map(String::as_str));
-    let change = Change::new(client, &given.change, &command).await?;
+    let mut change = Change::new(client, &given.change, &command).await?;
     if let Some(exit) = change.report_if_repeated(out).await? {
         return Ok(exit);
     }
@@ -67,6 +68,7 @@ pub(super) async fn run<W: Write>(
     if let Some(selector) = given.selector.as_ref().filter(|_| objects.is_empty()) {
         notes.push(format!("no object matches {selector}"));
     }
+    change.ask_script_if(objects.len() >= MANY && objects.len() > given.objects.len());
     let step = |(name, etag): (String, String)| {
         let allow_missing = given.allow_missing || Some(&name) == default_failover.as_ref();
         Step::Delete(DeleteResourceRequest { name, etag, allow_missing, ..Default::default() })

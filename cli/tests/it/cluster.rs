@@ -235,3 +235,20 @@ fn host_option_fails_if_daemon_ignores_host_header() {
         assert!(outcome.stderr.contains("cannot ask other hosts"), "{}", outcome.stderr);
     }
 }
+
+#[test]
+fn on_a_terminal_a_person_is_asked_and_a_script_is_not() {
+    let daemon = Daemon::start(Mode::Healthy);
+    let line = daemon.shell_line("cluster forward-alone");
+    let is_asked = |shell: &str| {
+        let script = daemon.file("script", &format!("{line}\necho ended\n"));
+        let mut terminal = std::process::Command::new("script");
+        terminal.args(["-qc", &format!("{shell} '{}'", script.display()), "/dev/null"]);
+        let shown = crate::sluice::finish(terminal, "n\n").stdout;
+        assert!(shown.contains("ended"), "{shown}");
+        shown.contains("[y/N]")
+    };
+
+    // With -m, a shell makes jobs as an interactive one does.
+    assert_eq!([is_asked("sh -m"), is_asked("sh")], [true, false]);
+}

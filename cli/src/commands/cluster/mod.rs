@@ -8,7 +8,7 @@ mod state;
 
 use std::io::Write;
 
-use super::confirm::{confirm, is_interactive};
+use super::confirm::{Audience, confirm};
 use crate::args::Cluster;
 use crate::client::Client;
 use crate::exit::Exit;
@@ -27,7 +27,7 @@ pub(super) async fn run<W: Write>(
         Cluster::Join(given) => members::join(client, given, out).await,
         Cluster::Remove { name, yes } => members::remove(client, name, yes, out).await,
         Cluster::ForwardAlone { undo, yes } => {
-            if !undo && !yes && is_interactive() {
+            if Audience::find(undo || yes) == Audience::Person {
                 confirm(
                     "If another gateway still runs and cannot be heard, both will forward the same VLANs.\nAre the other gateways off?",
                 )?;

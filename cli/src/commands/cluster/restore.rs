@@ -9,7 +9,7 @@ use proto::limits::SNAPSHOT_BYTES;
 use proto::v1::{RestoreResponse, SnapshotChunk};
 use tokio_stream::StreamExt as _;
 
-use super::super::confirm::is_interactive;
+use super::super::confirm::Audience;
 use super::super::history::deadline_text;
 use super::super::plan::{Length, Plan, Precautions};
 use super::super::{DOCUMENT_BYTES_MAX, request};
@@ -38,7 +38,7 @@ pub(super) async fn run<W: Write>(
         ..SnapshotChunk::default()
     };
     let lack = given.confirm.map(|_| "takes no --confirm for a restore");
-    let precautions = Precautions { may_ask: !given.yes && is_interactive(), lack };
+    let precautions = Precautions { may_ask: Audience::find(given.yes) == Audience::Person, lack };
     if !given.dry_run && precautions.need_plan() {
         let dry_run = SnapshotChunk { validate_only: true, ..options.clone() };
         let plan = send(client, &task, &content, dry_run).await?;
