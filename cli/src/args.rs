@@ -38,6 +38,7 @@ pub(crate) use self::bundle::SupportBundle;
 pub(crate) use self::capture::Capture;
 pub(crate) use self::changes::{
     Apply, ChangeOptions, Confirm, Delete, Diff, Export, History, Ownership, RequestId, Rollback,
+    Undo,
 };
 pub(crate) use self::clear::Clear;
 pub(crate) use self::cluster::{
@@ -203,8 +204,8 @@ pub(crate) enum Command {
     Delete(Delete),
     /// Show who changed what and when, newest first
     History(History),
-    /// Undo the last change
-    Undo(ChangeOptions),
+    /// Undo your last change, or the change of one revision
+    Undo(Undo),
     /// Return the site to an earlier revision, or undo the change that awaits confirmation
     Rollback(Rollback),
     /// Confirm a change that was applied with --confirm

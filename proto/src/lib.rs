@@ -12,6 +12,7 @@ pub mod field;
 pub mod limits;
 pub mod messages;
 mod open_enum;
+pub mod release;
 mod released;
 pub mod replicated;
 pub mod resource;

@@ -19,6 +19,7 @@ use crate::v1;
 use crate::v1::resource::Spec;
 
 mod failover;
+mod later_keys;
 mod mac_policy;
 mod mask;
 mod metadata;
@@ -29,6 +30,7 @@ mod rate_limit;
 mod source_guard;
 
 pub use failover::failover;
+pub use later_keys::{LATER_KEYS, LaterKey, keep_unseen_keys, unseen_keys};
 pub use mask::merge;
 pub use mirror::direction;
 pub use overlay::{bridge, host, tunnel, tunnel_zone};

@@ -29,6 +29,14 @@ pub struct Author {
 }
 
 impl Author {
+    /// The name under which a host loads its site file.
+    pub const SITE_FILE: &str = "site file";
+
+    /// Whether `user` may have made a change of this author. Only a user of a host can edit its site file.
+    pub fn is_same_user(&self, user: &Self) -> bool {
+        self.name == user.name || self.name == Self::SITE_FILE && user.name.starts_with("local:")
+    }
+
     /// An author without an owner, limits or force.
     pub fn new(name: impl Into<String>, origin: impl Into<String>) -> Self {
         Self { name: name.into(), origin: origin.into(), ..Self::default() }

@@ -160,6 +160,16 @@ pub(crate) struct Rollback {
     pub(crate) change: ChangeOptions,
 }
 
+/// Arguments of `undo`.
+#[derive(Debug, Args)]
+pub(crate) struct Undo {
+    /// The revision whose change is undone; later changes stay [default: your last change, or that of --owner]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..))]
+    pub(crate) revision: Option<u64>,
+    #[command(flatten)]
+    pub(crate) change: ChangeOptions,
+}
+
 /// Arguments of `confirm`.
 #[derive(Debug, Args)]
 pub(crate) struct Confirm {

@@ -3,11 +3,12 @@
 use std::fmt::Write as _;
 use std::io::Write;
 
+use proto::release::Release;
 use proto::v1::batch_change_request::step::Step;
 use proto::v1::{BatchChangeRequest, ChangeResponse, UpdateResourceRequest, batch_change_request};
 
 use super::apply::unreachable_hosts_text;
-use super::confirm::is_interactive;
+use super::confirm::Audience;
 use super::history::deadline_text;
 use super::notes;
 use super::plan::{Length, Plan, Precautions};
@@ -27,8 +28,7 @@ pub(super) struct Change<'a> {
     pub(super) confirm_timeout: Option<pbjson_types::Duration>,
     pub(super) owner: String,
     pub(super) force: bool,
-    /// Whether there is a user to ask before a risky change.
-    pub(super) may_ask: bool,
+    pub(super) audience: Audience,
 }
 
 /// The fields in which a change differs from the dry run before it.
@@ -54,10 +54,17 @@ impl<'a> Change<'a> {
             identity: Identity::new(request, *dry_run, &command)?,
             dry_run: *dry_run,
             confirm_timeout: confirm.map(Into::into),
-            may_ask: !yes && !dry_run && is_interactive(),
+            audience: Audience::find(*yes || *dry_run),
             owner: request::owner(client, ownership).await?,
             force: ownership.force,
         })
+    }
+
+    /// Lets a script on a terminal be asked as a person is, if the change `is_sweeping`.
+    pub(super) fn ask_script_if(&mut self, is_sweeping: bool) {
+        if is_sweeping && self.audience == Audience::Script {
+            self.audience = Audience::Person;
+        }
     }
 
     /// If the change was already made under its request id, prints that and returns the exit code. Call it before
@@ -90,7 +97,12 @@ impl<'a> Change<'a> {
         steps: Vec<Step>,
     ) -> Result<ChangeResponse, Failure> {
         if self.confirm_timeout.is_some() {
-            request::require_release_3(self.client, "takes --confirm only with `apply`").await?;
+            request::require_release(
+                self.client,
+                Release::V0_3,
+                "takes --confirm only with `apply`",
+            )
+            .await?;
         }
         self.carry_out(revision, None, async |attempt| self.send(attempt, task, &steps).await).await
     }
@@ -102,7 +114,7 @@ impl<'a> Change<'a> {
         lack: Option<&'static str>,
         send: impl AsyncFn(Attempt<'_>) -> Result<ChangeResponse, Failure>,
     ) -> Result<ChangeResponse, Failure> {
-        let precautions = Precautions { may_ask: self.may_ask, lack };
+        let precautions = Precautions { may_ask: self.audience == Audience::Person, lack };
         let mut attempt = Attempt {
             identity: &self.identity,
             validate_only: self.dry_run,

@@ -4,6 +4,7 @@ use std::io::Write;
 
 use bridge_model::topology::Kind;
 use pbjson_types::Timestamp;
+use proto::release::Release;
 use proto::v1::revision_record::Cause;
 use proto::v1::{
     ConfirmRequest, ErrorReason, ListRevisionsRequest, RevisionRecord, RollbackRequest,
@@ -12,7 +13,7 @@ use proto::v1::{
 use super::apply::differences_text;
 use super::change::{Attempt, Change};
 use super::{request, subject};
-use crate::args::{self, ChangeOptions, Confirm, History, Rollback};
+use crate::args::{self, Confirm, History, Rollback, Undo};
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
@@ -135,14 +136,19 @@ pub(super) async fn rollback<W: Write>(
     go_back(client, &change, RollbackRequest { to_revision, ..Default::default() }, out).await
 }
 
-/// Undoes the last change of the caller's owner.
+/// Undoes one change, by default the caller's last.
 pub(super) async fn undo<W: Write>(
     client: &Client,
-    given: &ChangeOptions,
+    given: &Undo,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
-    let change = Change::new(client, given, &["undo"]).await?;
-    let target = RollbackRequest { last_change: true, ..Default::default() };
+    let command = given.revision.map_or("undo".to_owned(), |revision| format!("undo {revision}"));
+    let change = Change::new(client, &given.change, &[&command]).await?;
+    if given.revision.is_some() {
+        request::require_release(client, Release::V0_5, "takes no revision for `undo`").await?;
+    }
+    let undo_revision = given.revision.unwrap_or(0);
+    let target = RollbackRequest { last_change: true, undo_revision, ..Default::default() };
     go_back(client, &change, target, out).await.map_err(|failure| match failure.reason() {
         // An older release takes the request for a bare `rollback`.
         Some(ErrorReason::NothingToConfirm) if failure.metadata("revision").is_none() => {

@@ -5,8 +5,8 @@ use std::io::Read as _;
 use std::path::PathBuf;
 
 use bridge_model::fnv;
-use bridge_model::replicated::LogVersion;
 use proto::limits::{ANSWER_BYTES_HEADER, FINGERPRINT_HEADER, LARGEST_ANSWER_BYTES};
+use proto::release::Release;
 use proto::v1::{ChangeResponse, ErrorReason, GetAnswerRequest, GetClusterRequest};
 use tonic::{Request, Response, Status};
 
@@ -105,15 +105,19 @@ pub(super) async fn owner(client: &Client, given: &Ownership) -> Result<String, 
 /// Fails if the daemon is too old for owners and limits. It would ignore those fields, and so prune the whole site or
 /// make a credential without limits.
 pub(super) async fn require_owners(client: &Client) -> Result<(), Failure> {
-    require_release_3(client, "knows neither owners nor limits").await
+    require_release(client, Release::V0_3, "knows neither owners nor limits").await
 }
 
-/// Fails if the daemon is older than release 0.3.0. `lack` says what it cannot do.
-pub(super) async fn require_release_3(client: &Client, lack: &str) -> Result<(), Failure> {
+/// Fails if the daemon is older than `release`. `lack` says what it cannot do.
+pub(super) async fn require_release(
+    client: &Client,
+    release: Release,
+    lack: &str,
+) -> Result<(), Failure> {
     let (task, mut service) = ("check the daemon's release", client.cluster());
     let cluster = client.call(task, service.get_cluster(GetClusterRequest {})).await?;
     let own = cluster.members.iter().find(|member| member.name == cluster.member);
-    if own.is_some_and(|own| LogVersion::from_wire(own.supported_log_version) >= LogVersion::V3) {
+    if own.and_then(|own| Release::parse(&own.version)) >= Some(release) {
         return Ok(());
     }
     Err(upgrade_required(&cluster.member, lack))

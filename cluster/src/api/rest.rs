@@ -113,6 +113,11 @@ pub(super) async fn wrong_method(request: HttpRequest) -> Response {
 /// Builds a service request from an HTTP request, keeping the caller that the listener authenticated.
 fn service_request<T>(parts: &Parts, message: T) -> Request<T> {
     let mut request = Request::new(message);
+    if let Some(agent) =
+        parts.headers.get("user-agent").and_then(|it| it.to_str().ok()?.parse().ok())
+    {
+        request.metadata_mut().insert("user-agent", agent);
+    }
     request.extensions_mut().insert(SizeBudget::UNLIMITED);
     if let Some(caller) = parts.extensions.get::<cluster_security::Caller>() {
         request.extensions_mut().insert(caller.clone());

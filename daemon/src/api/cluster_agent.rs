@@ -283,7 +283,7 @@ impl Agent {
         };
         let edits = vec![Edit::Replace(Box::new(unowned))];
         let change = Change { edits, preconditions, confirm_timeout: None };
-        let author = Author::new("site file", self.shared.host.name.as_str());
+        let author = Author::new(Author::SITE_FILE, self.shared.host.name.as_str());
         match self.cluster.propose(Action::Change(change), author, None).await {
             Ok(_) => true,
             Err(failure) => {

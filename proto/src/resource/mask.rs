@@ -55,10 +55,7 @@ fn merge_spec(
         let why = format!("{} is a {}, not a {}", current.name, kind.noun(), other.noun());
         return Err(bad("resource", &why));
     }
-    let only_spec =
-        |spec: &v1::resource::Spec| v1::Resource { spec: Some(spec.clone()), ..Default::default() };
-    let mut merged = only_spec(old).encode_to_vec();
-    let update = only_spec(new).encode_to_vec();
+    let (mut merged, update) = (encoded(old), encoded(new));
     if mask.is_empty() {
         merged.clone_from(&update);
     }
@@ -78,6 +75,34 @@ fn merge_spec(
     // Decoding should not fail, because these bytes were encoded above.
     let merged = v1::Resource::decode(merged.as_slice()).map_err(|why| bad(PATH, &why))?;
     Ok(merged.spec)
+}
+
+/// Returns `updated` with the field at `path` taken from `current`, if `updated` lacks it and `mask` does not name it.
+pub(super) fn restore(
+    updated: &v1::Resource,
+    current: &v1::Resource,
+    path: &str,
+    mask: &[String],
+) -> Option<v1::Resource> {
+    let spec = updated.spec.as_ref()?;
+    let (root, new) = (kind_of(spec).1, encoded(spec));
+    let numbers = resolve(root, path).ok()?;
+    let is_named =
+        mask.iter().any(|path| resolve(root, path).is_ok_and(|it| it.starts_with(&numbers)));
+    let is_set = splice(&new, &[], &numbers)?.len() < new.len();
+    if is_named || is_set {
+        return None;
+    }
+    let merged = splice(&new, &encoded(current.spec.as_ref()?), &numbers)?;
+    Some(v1::Resource {
+        spec: v1::Resource::decode(merged.as_slice()).ok()?.spec,
+        ..updated.clone()
+    })
+}
+
+/// Encodes a resource that has only this spec.
+fn encoded(spec: &v1::resource::Spec) -> Vec<u8> {
+    v1::Resource { spec: Some(spec.clone()), ..Default::default() }.encode_to_vec()
 }
 
 /// Returns the field numbers that lead from a resource to the field at `path`.

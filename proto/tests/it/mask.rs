@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 use prost::Message as _;
-use proto::resource::{kind_of, merge};
+use proto::resource::{LATER_KEYS, LaterKey, kind_of, merge};
 use proto::v1::resource::Spec;
 use proto::{messages, v1};
 
@@ -192,4 +192,31 @@ fn description_and_labels_change_only_if_the_update_mask_names_them() {
     let without_spec = v1::Resource { spec: None, ..update };
     let merged = merge(&current, &without_spec, &["description".to_owned()]);
     assert_eq!(merged.unwrap(), noted("new", &old));
+}
+
+/// The number of fields in a message and in those within it.
+fn field_count(message: &str) -> usize {
+    let count = |field: &messages::Field| {
+        let inner = field.message.as_deref().filter(|inner| *inner != message);
+        1 + inner.map_or(0, field_count)
+    };
+    messages::fields(message).iter().map(count).sum()
+}
+
+#[test]
+fn every_key_that_release_0_3_lacks_is_listed_as_a_later_key() {
+    const FIELDS_OF_RELEASE_0_3: usize = 0;
+    let mut count = 0;
+    for spec in messages::fields("sluice.v1.Resource").iter().filter(|it| it.number <= 15) {
+        let Some(message) = spec.message.as_deref() else { continue };
+        let is_later = |field: &&messages::Field| {
+            let is_of_spec = |key: &LaterKey| message == format!("sluice.v1.{:?}", key.kind);
+            LATER_KEYS.iter().any(|key| is_of_spec(key) && key.path == field.name)
+        };
+        let earlier = messages::fields(message).iter().filter(|field| !is_later(field));
+        count +=
+            earlier.map(|field| 1 + field.message.as_deref().map_or(0, field_count)).sum::<usize>();
+    }
+
+    assert_eq!(count, FIELDS_OF_RELEASE_0_3, "add the new field to LATER_KEYS");
 }

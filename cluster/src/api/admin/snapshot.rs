@@ -17,8 +17,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::super::config::{
-    Back, Reach, SizeBudget, check_capacity, confirm_timeout, notes_of_other_hosts,
-    predict_traffic, state_for_dry_run,
+    Back, Reach, SizeBudget, caught_up_state, check_capacity, confirm_timeout,
+    notes_of_other_hosts, predict_traffic,
 };
 use super::super::{Backend, LocalHost, wire};
 use crate::intake::{DECODED_STATE_BYTES, decoded_size};
@@ -110,10 +110,9 @@ pub(super) async fn restore(
     let mut author = Author { force, ..author };
     site.check().map_err(|errors| Failure::from(&Refusal::Limits(errors)))?;
     let mut action = Action::Restore(Box::new(Topology::clone(&site)));
-    check_capacity(&Arc::default(), &action, &backend.state().topology, &site).await?;
+    check_capacity(&Arc::default(), true, &backend.state().topology, &site).await?;
     host.check_restored(Arc::clone(&site)).await?;
-    let state =
-        if validate_only { state_for_dry_run(backend).await } else { backend.read().await? };
+    let state = if validate_only { caught_up_state(backend).await } else { backend.read().await? };
     if let Some(expected) = expected.filter(|expected| *expected != state.revision) {
         return Err((&Refusal::RevisionMismatch { expected, actual: state.revision }).into());
     }

@@ -29,7 +29,7 @@ use crate::host::SILENCE;
 
 /// How long a response waits for the workers to apply the change.
 const PROGRAM_TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximum time that a dry run waits for this member to catch up with the leader.
+/// Maximum time that a request waits for this member to catch up with the leader.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// An action that every release refuses. Proposing it uses up a request ID, or fetches the answer that the ID has had.
@@ -37,6 +37,7 @@ const VOID: Action = Action::Rollback { to: Revision(u64::MAX), expected: None }
 
 /// The options of a change request.
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub(super) struct ChangeOptions {
     pub(super) author: Author,
     /// The request ID, which makes retries idempotent.
@@ -49,6 +50,8 @@ pub(super) struct ChangeOptions {
     pub(super) text: Option<String>,
     /// Whether `text` was read from the site file.
     pub(super) is_reload: bool,
+    /// The objects return to what was stored before, so the checks for new objects do not apply.
+    pub(super) is_return: bool,
 }
 
 /// The result of a successful or validated change.
@@ -115,9 +118,9 @@ pub(super) fn digest(metadata: &MetadataMap, method: &str, request: &impl prost:
     super::super::digest(&bytes)
 }
 
-/// Returns the state to base a dry run on. Clients pin its revision, so a member that lags catches up first. If it
-/// cannot, the dry run still works, on the local state.
-pub(in crate::api) async fn state_for_dry_run(backend: &dyn Backend) -> Arc<Replicated> {
+/// Returns the newest state, as a dry run needs it, whose revision clients pin. A member that lags catches up first. If
+/// it cannot, this is the local state.
+pub(in crate::api) async fn caught_up_state(backend: &dyn Backend) -> Arc<Replicated> {
     if backend.status().leader.is_some()
         && let Ok(Ok(state)) = tokio::time::timeout(CATCH_UP_TIMEOUT, backend.read()).await
     {
@@ -186,7 +189,7 @@ impl Changer {
             in_background(move || Plan::new(&state, &asked.0, &asked.1))
         };
         let mut state = if options.validate_only {
-            state_for_dry_run(&*self.backend).await
+            caught_up_state(&*self.backend).await
         } else {
             self.backend.state()
         };
@@ -220,8 +223,10 @@ impl Changer {
         let Plan { site, objects, differences, is_owned } = planned?;
         let idle = differences.is_empty();
         if !idle {
-            check_tags(&action, &options.author, &state.topology, &site)?;
-            check_capacity(&self.meter, &action, &state.topology, &site).await?;
+            if !options.is_return {
+                check_tags(&options.author, &state.topology, &site)?;
+            }
+            check_capacity(&self.meter, options.is_return, &state.topology, &site).await?;
         }
         let mut notes = if is_owned {
             self.host.check_owned(Arc::clone(&site)).await?
@@ -366,35 +371,30 @@ fn outdated_note(state: &Replicated, answer: &Answer) -> Option<String> {
     ))
 }
 
-/// Checks that a change lets no further access port send into the VLANs of a trunk. An earlier site may be restored,
-/// also by forcing its export into a site without trunks.
-fn check_tags(
-    action: &Action,
-    author: &Author,
-    before: &Topology,
-    after: &Topology,
-) -> Result<(), Refusal> {
-    let is_recovery = author.force && !author.scope.is_limited() && before.trunks.is_empty();
+/// Checks that a change lets no further access port send into the VLANs of a trunk. An earlier site may be restored by
+/// forcing its export into a site without trunks.
+fn check_tags(author: &Author, before: &Topology, after: &Topology) -> Result<(), Failure> {
     let errors = tags::newly_exposed(before, after);
-    match action {
-        Action::Change(_) if !is_recovery && !errors.is_empty() => Err(Refusal::Limits(errors)),
-        _ => Ok(()),
+    let may_recover = !author.scope.is_limited() && before.trunks.is_empty();
+    if errors.is_empty() || may_recover && author.force {
+        return Ok(());
     }
+    let mut failure = Failure::from(&Refusal::Limits(errors));
+    if may_recover {
+        failure.message.push_str(". To restore an earlier site as it was, add --force");
+    }
+    Err(failure)
 }
 
-/// Checks that `action` stays within the capacity limits when it changes the site from `before` to `after`.
+/// Checks that a change of the site from `before` to `after` stays within the capacity limits. A site that was stored
+/// before may return, as long as it is small enough to be read.
 pub(in crate::api) async fn check_capacity(
     meter: &Arc<Mutex<Meter>>,
-    action: &Action,
+    is_return: bool,
     before: &Arc<Topology>,
     after: &Arc<Topology>,
 ) -> Result<(), Failure> {
-    let check = match action {
-        Action::Change(_) => Meter::check,
-        // A site that was stored before may be restored, as long as it is small enough to be read.
-        Action::Rollback { .. } | Action::Restore(_) => Meter::check_size,
-        _ => return Ok(()),
-    };
+    let check = if is_return { Meter::check_size } else { Meter::check };
     let (meter, before, after) = (Arc::clone(meter), Arc::clone(before), Arc::clone(after));
     in_background(move || check(&mut meter.lock(), &before, &after))
         .await?

@@ -1,14 +1,16 @@
-//! Converts create, update and delete requests to edits. Only a masked update reads the local state, for the fields
-//! that it omits. An etag guards that read, so the state machine refuses the edit if the object has changed.
+//! Converts create, update and delete requests to edits. Only an update reads the local state, for the fields
+//! that it keeps. An etag guards that read, so the state machine refuses the edit if the object has changed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bridge_model::replicated::{Change, Edit, Etag, Object, Preconditions, Presence, Replicated};
+use bridge_model::text::abridge;
 use bridge_model::topology::ObjectRef;
 use bridge_model::types::Revision;
 use proto::failure::{BadField, Failure};
 use proto::field::bad;
+use proto::release::Release;
 use proto::resource;
 use proto::v1::batch_change_request::step::Step;
 use proto::v1::{self, ErrorReason};
@@ -18,6 +20,8 @@ use super::change::Rejected;
 
 /// Maximum number of steps in a batch.
 pub(super) const STEP_LIMIT: usize = 10_000;
+/// Maximum number of objects that a note names.
+const LISTED_MAX: usize = 5;
 
 /// One requested step, with the batch index that prefixes its field paths in errors.
 #[derive(Clone, Copy, Debug)]
@@ -47,16 +51,22 @@ pub(super) struct Draft {
     read: Vec<ObjectRef>,
     /// The state of each edited object after the steps so far. `None` means deleted.
     edited: BTreeMap<ObjectRef, Option<Object>>,
+    /// The objects that keep keys which the client cannot see, with those keys.
+    kept: Vec<(ObjectRef, Vec<&'static str>)>,
 }
 
 impl Draft {
-    /// Builds the edits for the steps in `asked`, based on `state`.
-    pub(super) fn new(state: &Replicated, asked: &[RequestedStep<'_>]) -> Result<Self, DraftError> {
+    /// Builds the edits for the steps in `asked`, based on `state`, for a client of the release `client`.
+    pub(super) fn new(
+        state: &Replicated,
+        asked: &[RequestedStep<'_>],
+        client: Release,
+    ) -> Result<Self, DraftError> {
         let mut draft = Self::default();
         for asked in asked {
             let added = match asked.step {
                 Step::Create(request) => draft.create(asked, request),
-                Step::Update(request) => draft.update(state, asked, request),
+                Step::Update(request) => draft.update(state, asked, request, client),
                 Step::Delete(request) => draft.delete(asked, request),
             };
             added.map_err(|no| no.of_step(asked.number))?;
@@ -72,6 +82,19 @@ impl Draft {
     ) -> Change {
         let preconditions = Preconditions { revision: expected, etags: self.etags.clone() };
         Change { edits: self.edits.clone(), preconditions, confirm_timeout }
+    }
+
+    /// Says which keys were kept although the request left them out.
+    pub(super) fn note(&self) -> Option<String> {
+        let kept =
+            self.kept.iter().map(|(object, keys)| format!("{} of {object}", keys.join(" and ")));
+        (!self.kept.is_empty()).then(|| {
+            format!(
+                "these keys stay, because the client may not know them: {}. To clear one, use a newer \
+                 `sluice`, or name it in update_mask",
+                abridge(kept, LISTED_MAX)
+            )
+        })
     }
 
     /// Whether the change was refused only because the draft was based on stale state.
@@ -127,29 +150,40 @@ impl Draft {
         state: &Replicated,
         asked: &RequestedStep<'_>,
         request: &v1::UpdateResourceRequest,
+        client: Release,
     ) -> Result<(), DraftError> {
         let path = asked.path("update", "resource");
         let wanted = require_resource(&path, request.resource.as_ref())?;
         let etag = resource::etag(&format!("{path}.etag"), &wanted.etag)?;
-        let presence = if request.allow_missing { Presence::Any } else { Presence::Present };
-        let mask = request.update_mask.as_ref().filter(|mask| !mask.paths.is_empty());
-        let Some(mask) = mask else {
-            let object = resource::read(&path, wanted)?;
-            self.guard(object.reference(), etag);
-            let put = Edit::Put(object.clone(), presence);
-            self.add(asked, object.reference(), put, Some(object));
-            return Ok(());
+        let mask = request.update_mask.as_ref().map_or(&[][..], |mask| &mask.paths);
+        let replacement = mask.is_empty().then(|| resource::read(&path, wanted)).transpose()?;
+        let reference = match &replacement {
+            Some(object) => object.reference(),
+            None => resource::object(&format!("{path}.name"), &wanted.name)?,
         };
-        let reference = resource::object(&format!("{path}.name"), &wanted.name)?;
         let made = self.edited.get(&reference).cloned();
         let is_of_state = made.is_none();
         let before = made.unwrap_or_else(|| state.topology.object(&reference));
-        let (object, presence) = match &before {
-            Some(object) => {
-                let whole = resource::merge(&object.into(), wanted, &mask.paths);
-                let whole = whole.map_err(|bad| asked.at_update(bad))?;
-                (resource::read(&path, &whole)?, Presence::Present)
-            }
+        let (mut whole, mut kept) = (None, Vec::new());
+        if let Some(current) = before.as_ref().map(v1::Resource::from) {
+            let merged = if mask.is_empty() {
+                Ok(wanted.clone())
+            } else {
+                resource::merge(&current, wanted, mask)
+            };
+            let merged = whole.insert(merged.map_err(|bad| asked.at_update(bad))?);
+            kept = resource::keep_unseen_keys(&current, merged, mask, client);
+        }
+        if !kept.is_empty() {
+            self.kept.push((reference.clone(), kept));
+        } else if let Some(object) = replacement {
+            let presence = if request.allow_missing { Presence::Any } else { Presence::Present };
+            self.guard(reference.clone(), etag);
+            self.add(asked, reference, Edit::Put(object.clone(), presence), Some(object));
+            return Ok(());
+        }
+        let (object, presence) = match &whole {
+            Some(whole) => (resource::read(&path, whole)?, Presence::Present),
             // The object does not exist, so the mask has no fields to preserve.
             None if request.allow_missing && is_of_state => {
                 (resource::read(&path, wanted)?, Presence::Absent)
@@ -186,6 +220,13 @@ impl Draft {
 }
 
 impl RequestedStep<'_> {
+    /// Whether the step replaces an object that may have keys which the client cannot see.
+    pub(super) fn may_keep_keys(&self, client: Release) -> bool {
+        let Step::Update(update) = self.step else { return false };
+        update.update_mask.as_ref().is_none_or(|mask| mask.paths.is_empty())
+            && update.resource.iter().any(|it| resource::unseen_keys(it, client).next().is_some())
+    }
+
     fn path(&self, step: &str, field: &str) -> String {
         match self.number {
             Some(number) => format!("steps[{number}].{step}.{field}"),

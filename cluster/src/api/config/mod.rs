@@ -10,6 +10,7 @@ mod rollback;
 mod service;
 mod size_limit;
 mod traffic;
+mod undo;
 mod watch;
 
 use std::sync::Arc;
@@ -24,6 +25,7 @@ use bridge_model::types::Revision;
 use prost::Message;
 use proto::failure::Failure;
 use proto::field::{self, bad};
+use proto::release::Release;
 use proto::resource;
 use proto::v1::batch_change_request::step::Step;
 use proto::v1::{self, ErrorReason};
@@ -31,7 +33,7 @@ use tokio::sync::{Semaphore, watch as channel};
 use tonic::{Extensions, Response, Status};
 
 use self::change::{ChangeOptions, Changer, Outcome};
-pub(super) use self::change::{check_capacity, state_for_dry_run};
+pub(super) use self::change::{caught_up_state, check_capacity};
 pub use self::document::{Replacing, exceeded, read_whole, truncated};
 use self::draft::{Draft, DraftError, RequestedStep};
 pub(super) use self::other_hosts::{Reach, notes_of_other_hosts};
@@ -145,31 +147,46 @@ impl ConfigService {
     }
 
     /// Creates, updates or deletes one object.
-    async fn change_object(&self, step: &Step, options: ChangeOptions) -> Result<Outcome, Failure> {
+    async fn change_object(
+        &self,
+        step: &Step,
+        client: Release,
+        options: ChangeOptions,
+    ) -> Result<Outcome, Failure> {
         let (owner, force) = draft::ownership(step);
         let options = ChangeOptions { author: acting_as(options.author, owner, force)?, ..options };
         let confirm = confirm_timeout(draft::confirm_timeout(step))?;
-        self.change_objects(&[RequestedStep { step, number: None }], 0, confirm, options).await
+        self.change_objects(&[RequestedStep { step, number: None }], client, 0, confirm, options)
+            .await
     }
 
     /// Applies the steps as one change, and retries if they were based on stale state.
     async fn change_objects(
         &self,
         asked: &[RequestedStep<'_>],
+        client: Release,
         expected: u64,
         confirm_timeout: Option<Duration>,
         options: ChangeOptions,
     ) -> Result<Outcome, Failure> {
-        let mut state = self.backend().state();
+        // A member that lags may not have the keys to keep yet.
+        let mut state = if asked.iter().any(|step| step.may_keep_keys(client)) {
+            caught_up_state(self.backend()).await
+        } else {
+            self.backend().state()
+        };
         for attempt in 1.. {
             if self.changer.is_repeated(&options) {
                 break;
             }
-            let failure = match Draft::new(&state, asked) {
+            let failure = match Draft::new(&state, asked, client) {
                 Ok(draft) => {
                     let change = draft.change(wire::revision(expected), confirm_timeout);
                     match self.changer.change(change, options.clone()).await {
-                        Ok(outcome) => return Ok(outcome),
+                        Ok(mut outcome) => {
+                            outcome.notes.splice(..0, draft.note());
+                            return Ok(outcome);
+                        }
                         Err(rejected) if draft.is_outdated(&rejected) => draft.blame(rejected),
                         Err(rejected) => return Err(draft.blame(rejected)),
                     }
@@ -374,5 +391,6 @@ fn change_options(
         overwrites: false,
         text: None,
         is_reload: false,
+        is_return: false,
     })
 }

@@ -3,11 +3,10 @@
 //! In the log, only an ordinary change has a confirmation timeout or names single objects. A rollback or restore that
 //! needs either is therefore proposed as the change that has the same result.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::replicated::{
-    Action, Author, Cause, Change, Edit, ObjectChange, Preconditions, Presence, Record, Replicated,
+    Action, Author, Change, Edit, ObjectChange, Preconditions, Presence, Record, Replicated,
 };
 use bridge_model::types::Revision;
 use proto::failure::Failure;
@@ -16,7 +15,7 @@ use proto::v1::{self, ErrorReason};
 
 use super::super::{failures, wire};
 use super::change::{ChangeOptions, Outcome, Rejected};
-use super::{ConfigService, confirm_timeout, in_background};
+use super::{ConfigService, confirm_timeout, in_background, undo};
 
 impl ConfigService {
     pub(super) async fn roll_back(
@@ -24,10 +23,16 @@ impl ConfigService {
         request: &v1::RollbackRequest,
         options: ChangeOptions,
     ) -> Result<Outcome, Rejected> {
-        let options = ChangeOptions { overwrites: true, ..options };
-        let (to, is_undo) = (wire::revision(request.to_revision), request.last_change);
+        let options = ChangeOptions { overwrites: true, is_return: true, ..options };
+        let (to, undone) =
+            (wire::revision(request.to_revision), wire::revision(request.undo_revision));
+        let is_undo = request.last_change || undone.is_some();
         if to.is_some() && is_undo {
-            return Err(Failure::from(bad("last_change", &"it excludes `to_revision`")).into());
+            return Err(Failure::from(bad(
+                "to_revision",
+                &"it excludes `last_change` and `undo_revision`",
+            ))
+            .into());
         }
         let expected = wire::revision(request.expected_revision);
         let timeout = confirm_timeout(request.confirm_timeout.as_ref())?;
@@ -39,8 +44,9 @@ impl ConfigService {
         if self.changer.is_repeated(&options) {
             return self.changer.change(Change::default(), options).await;
         }
-        let last = is_undo.then(|| last_change(&state, &options.author)).transpose()?;
-        let note = last.as_ref().map(|record| undo_note(&state, record, &options.author));
+        let last = is_undo.then(|| undo::target(&state, undone, &options.author)).transpose()?;
+        let note = (last.as_ref())
+            .map(|it| format!("this undoes revision {}, made by {}", it.revision, it.author.name));
         let author = options.author.clone();
         let action = in_background(move || {
             let back = Back { state: &state, author: &author, expected, timeout };
@@ -49,34 +55,6 @@ impl ConfigService {
         let mut outcome = self.changer.perform(action.await??, options).await?;
         outcome.notes.splice(..0, note);
         Ok(outcome)
-    }
-}
-
-/// The newest change of the author's owner. The end of an unconfirmed change is none: undoing that would bring back
-/// what has just been found harmful.
-fn last_change(state: &Replicated, author: &Author) -> Result<Arc<Record>, Failure> {
-    let last = state.history.records().rfind(|record| {
-        record.author.owner() == author.owner()
-            && !matches!(record.cause, Cause::Expired(_) | Cause::Reverted(_))
-    });
-    last.cloned().ok_or_else(|| {
-        let whose = author.owner().map_or("without an owner".to_owned(), |it| format!("of {it}"));
-        let message = format!("the history has no change {whose}: see `sluice history`");
-        Failure::new(ErrorReason::ResourceNotFound, message)
-    })
-}
-
-/// Names the change that is undone, and a newer one that the same client has made as another owner.
-fn undo_note(state: &Replicated, undone: &Record, author: &Author) -> String {
-    let note = format!("this undoes revision {}, made by {}", undone.revision, undone.author.name);
-    let newer = state.history.records().rev().take_while(|it| it.revision > undone.revision);
-    let mut own = newer.filter(|it| it.author.name == author.name);
-    match own.find_map(|it| Some((it.revision, it.author.owner()?))) {
-        Some((revision, owner)) if Some(owner) != author.owner() => format!(
-            "{note}. Revision {revision} stays, because you made it as owner {owner}: \
-             `sluice undo --owner {owner}` undoes it"
-        ),
-        _ => note,
     }
 }
 
@@ -112,7 +90,7 @@ impl Back<'_> {
                 return Ok(ObjectChange { object, before: after, after: before });
             }
             let message = format!(
-                "the last change, revision {}, was already rolled back, or {object} has changed since: \
+                "revision {} was already rolled back, or {object} has changed since: \
                  see `sluice history`",
                 record.revision
             );

@@ -7,11 +7,13 @@ use bridge_model::topology::{Kind, LinkKey, ObjectRef};
 use cluster_security::Caller;
 use proto::failure::Failure;
 use proto::field::{self, bad};
+use proto::release::Release;
 use proto::resource;
 use proto::v1;
 use proto::v1::batch_change_request::step::Step;
 use proto::v1::gateway_config_server::GatewayConfig;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status};
 
 use super::super::{caller, conditions, failures, wire};
@@ -40,6 +42,12 @@ pub(super) mod path {
     pub(super) const ROLLBACK: &str = "/sluice.v1.GatewayConfig/Rollback";
     pub(super) const LIST_REVISIONS: &str = "/sluice.v1.GatewayConfig/ListRevisions";
     pub(super) const WATCH: &str = "/sluice.v1.GatewayConfig/Watch";
+}
+
+/// The release whose keys the sender of a request knows.
+fn client(metadata: &MetadataMap) -> Release {
+    let agent = metadata.get("user-agent").and_then(|agent| agent.to_str().ok());
+    Release::of_client(agent.unwrap_or_default())
 }
 
 impl ConfigService {
@@ -210,7 +218,12 @@ impl GatewayConfig for ConfigService {
         let (step, validate_only) = (Step::Create(request.clone()), request.validate_only);
         let digest = digest(&metadata, "CreateResource", &request);
         let work = async |author| {
-            self.change_object(&step, change_options(author, (&id, digest), validate_only)?).await
+            self.change_object(
+                &step,
+                client(&metadata),
+                change_options(author, (&id, digest), validate_only)?,
+            )
+            .await
         };
         let asked = (id.as_str(), &request);
         let outcome = self.access.perform(&extensions, path::CREATE, asked, work).await?;
@@ -228,7 +241,12 @@ impl GatewayConfig for ConfigService {
         let (step, validate_only) = (Step::Update(request.clone()), request.validate_only);
         let digest = digest(&metadata, "UpdateResource", &request);
         let work = async |author| {
-            self.change_object(&step, change_options(author, (&id, digest), validate_only)?).await
+            self.change_object(
+                &step,
+                client(&metadata),
+                change_options(author, (&id, digest), validate_only)?,
+            )
+            .await
         };
         let asked = (id.as_str(), &request);
         let outcome = self.access.perform(&extensions, path::UPDATE, asked, work).await?;
@@ -245,7 +263,12 @@ impl GatewayConfig for ConfigService {
         let (step, validate_only) = (Step::Delete(request.clone()), request.validate_only);
         let digest = digest(&metadata, "DeleteResource", &request);
         let work = async |author| {
-            self.change_object(&step, change_options(author, (&id, digest), validate_only)?).await
+            self.change_object(
+                &step,
+                client(&metadata),
+                change_options(author, (&id, digest), validate_only)?,
+            )
+            .await
         };
         let asked = (id.as_str(), &request);
         let outcome = self.access.perform(&extensions, path::DELETE, asked, work).await?;
@@ -265,7 +288,14 @@ impl GatewayConfig for ConfigService {
             let author = caller::acting_as(author, &request.owner, request.force)?;
             let options = change_options(author, (&id, digest), request.validate_only)?;
             let confirm = confirm_timeout(request.confirm_timeout.as_ref())?;
-            self.change_objects(&draft::steps(&request)?, expected, confirm, options).await
+            self.change_objects(
+                &draft::steps(&request)?,
+                client(&metadata),
+                expected,
+                confirm,
+                options,
+            )
+            .await
         };
         let asked = (id.as_str(), &request);
         let outcome = self.access.perform(&extensions, path::BATCH, asked, work).await?;

@@ -40,7 +40,7 @@ pub(crate) async fn register(shared: Arc<Shared>, node: Node, me: Identity) {
         // The file may be a copy of a site whose store was lost, with the objects of every owner.
         let force = site.has_owners();
         let change = Change { edits: vec![Edit::Replace(site)], ..Change::default() };
-        let author = Author { force, ..Author::new("site file", own_name(&shared)) };
+        let author = Author { force, ..Author::new(Author::SITE_FILE, own_name(&shared)) };
         if let Err(failure) = propose_with_retry(&node, Action::Change(change), author).await {
             tracing::error!(error = %failure, "the site file was not imported into the cluster");
             shared.refuse_first_site();

@@ -1,0 +1,57 @@
+//! Keeps the keys that an older client cannot see through its updates.
+
+use bridge_model::topology::Kind;
+
+use super::{kind_of, mask, read};
+use crate::release::Release;
+use crate::v1;
+
+/// A field of a spec that release 0.3.0 lacks.
+#[derive(Clone, Copy, Debug)]
+pub struct LaterKey {
+    /// The kind of object that has it.
+    pub kind: Kind,
+    /// Its path in an update mask.
+    pub path: &'static str,
+    /// The first release that has it.
+    pub since: Release,
+}
+
+/// Every such field. A test fails if one is missing.
+pub const LATER_KEYS: &[LaterKey] = &[
+    LaterKey { kind: Kind::GatewayBridge, path: "pseudowire", since: Release::V0_4 },
+    LaterKey { kind: Kind::VlanLink, path: "source_guard", since: Release::V0_4 },
+    LaterKey { kind: Kind::AccessPort, path: "source_guard", since: Release::V0_4 },
+    LaterKey { kind: Kind::AccessPort, path: "isolated", since: Release::V0_4 },
+];
+
+/// The paths of the fields of `resource` that a client of this release may not know.
+pub fn unseen_keys(
+    resource: &v1::Resource,
+    client: Release,
+) -> impl Iterator<Item = &'static str> + use<> {
+    let kind = resource.spec.as_ref().map(|spec| kind_of(spec).0);
+    LATER_KEYS
+        .iter()
+        .filter(move |key| Some(key.kind) == kind && key.since > client)
+        .map(|key| key.path)
+}
+
+/// Gives `updated` the values that `current` has for the unseen keys, unless the update sets such a key or its `mask`
+/// names it. Returns the paths of the keys that would otherwise have been cleared.
+pub fn keep_unseen_keys(
+    current: &v1::Resource,
+    updated: &mut v1::Resource,
+    mask: &[String],
+    client: Release,
+) -> Vec<&'static str> {
+    let mut kept = Vec::new();
+    for path in unseen_keys(updated, client) {
+        let Some(whole) = mask::restore(updated, current, path, mask) else { continue };
+        if read("", &whole).ok() != read("", updated).ok() {
+            kept.push(path);
+            *updated = whole;
+        }
+    }
+    kept
+}
