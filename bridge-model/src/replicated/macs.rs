@@ -57,8 +57,8 @@ pub struct MacBatch {
 }
 
 impl MacBatch {
-    /// The size limit. Every member keeps several thousand log entries in memory.
-    pub const BYTES: usize = 16 << 10;
+    /// The size limit. With the rest of its log entry, a batch fits a page of 16 KiB in the store.
+    pub const BYTES: usize = (16 << 10) - 512;
 }
 
 /// The stored MACs of all members.

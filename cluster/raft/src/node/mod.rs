@@ -11,6 +11,7 @@
 mod authorisation;
 mod clock;
 mod commit_confirmed;
+mod compaction;
 mod diskless;
 mod divergence;
 mod election;
@@ -67,8 +68,10 @@ pub struct Timing {
     pub election_max: Duration,
     /// Request timeout: how long a request waits for a leader and its response.
     pub request_timeout: Duration,
-    /// Log entries between two snapshots.
+    /// The most log entries between two snapshots.
     pub snapshot_after: u64,
+    /// The size of the log that causes a snapshot, unless the last snapshot is larger.
+    pub snapshot_after_bytes: usize,
 }
 
 impl Default for Timing {
@@ -79,6 +82,7 @@ impl Default for Timing {
             election_max: Duration::from_millis(600),
             request_timeout: Duration::from_secs(5),
             snapshot_after: 5000,
+            snapshot_after_bytes: 512 << 10,
         }
     }
 }

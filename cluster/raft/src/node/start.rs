@@ -13,7 +13,9 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::shared::Shared;
-use super::{NodeOptions, StartError, Timing, commit_confirmed, election, lead, reconcile};
+use super::{
+    NodeOptions, StartError, Timing, commit_confirmed, compaction, election, lead, reconcile,
+};
 use crate::adapter::contact::Contact;
 use crate::adapter::log_store::LogStore;
 use crate::adapter::network::{Links, Network};
@@ -125,6 +127,7 @@ pub(super) async fn start(options: NodeOptions) -> Result<Arc<Shared>, StartErro
         tasks.spawn(lead::run(Arc::clone(&shared)));
         tasks.spawn(reconcile::run(Arc::clone(&shared)));
         tasks.spawn(commit_confirmed::run(Arc::clone(&shared)));
+        tasks.spawn(compaction::run(Arc::clone(&shared)));
     }
     if let Some(member) = found
         && let Err(error) = found_cluster(&shared, identity.cluster, member).await

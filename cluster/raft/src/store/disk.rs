@@ -21,8 +21,8 @@ use bridge_model::replicated::{ClusterId, NodeId};
 
 /// The version of the file format that this release writes.
 pub(super) const FORMAT: u32 = 1;
-/// Snapshots are stored in chunks of this many bytes.
-const CHUNK_BYTES: usize = 64 * 1024;
+/// Snapshots are stored in chunks of this many bytes. redb rounds a chunk and its header up to a power of two.
+const CHUNK_BYTES: usize = 64 * 1024 - 256;
 
 const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");

@@ -291,6 +291,21 @@ impl Store {
         })
     }
 
+    /// Counts back from the entry `last`, and returns the index of the first one with which the entries exceed `bytes`.
+    pub(crate) fn newest_entry_beyond(
+        &self,
+        last: u64,
+        bytes: usize,
+    ) -> Result<Option<u64>, StoreError> {
+        self.read(|memory| {
+            let mut sum = 0;
+            memory.entries.range(..=last).rev().find_map(|(index, kept)| {
+                sum += kept.bytes;
+                (sum > bytes).then_some(*index)
+            })
+        })
+    }
+
     /// Appends entries. They are readable at once, and `done` is called when they are on disk.
     pub(crate) fn append(
         &self,

@@ -54,6 +54,7 @@ impl Plan {
     pub(crate) fn new(seed: u64) -> Self {
         let mut rng = rng(seed, Stream::Plan);
         let snapshot_after = [15, 60, 5000][rng.random_range(0..3)];
+        let snapshot_after_bytes = if seed % 4 == 3 { 0 } else { usize::MAX };
         Self {
             voters: if rng.random_bool(0.7) { 3 } else { 5 },
             hosts: rng.random_range(0..=1),
@@ -63,7 +64,7 @@ impl Plan {
             slow: [0.0, 0.01, 0.05][rng.random_range(0..3)],
             fault_duration: Duration::from_secs(rng.random_range(10..=20)),
             pause: Duration::from_millis(rng.random_range(300..=2500)),
-            timing: Timing { snapshot_after, ..Timing::default() },
+            timing: Timing { snapshot_after, snapshot_after_bytes, ..Timing::default() },
         }
     }
 }

@@ -18,6 +18,8 @@ const PRIVATE: &[[&str; 3]] = &[
     ["items of one list", "bridge-model/src/site/node/builder.rs", "ITEMS_MAX"],
     ["text that the aliases", "bridge-model/src/site/node/builder.rs", "ALIASED_MIB_MAX"],
     ["key of a site", "bridge-model/src/site/node/builder.rs", "KEY_BYTES_MAX"],
+    ["`vlans` of a site", "bridge-model/src/site/vlans.rs", "EXPANDED_BYTES_MAX"],
+    ["VLANs of an imported", "bridge-model/src/site/vlan_table/mod.rs", "VLANS_MAX"],
     ["JSON objects in", "cluster/src/api/rest/body.rs", "OBJECTS_MAX"],
     ["JSON values in", "cluster/src/api/rest/body/screen.rs", "VALUES_MAX"],
     ["node file", "pmd-config/src/node/mod.rs", "MAX_BYTES"],

@@ -1,5 +1,6 @@
 //! Tests of nodes in small clusters.
 
+mod compaction;
 mod group_commit;
 mod many;
 mod net;

@@ -1,0 +1,47 @@
+//! Bounds the log by bytes. openraft counts only entries, and 5000 batches of MACs are 80 MiB.
+//!
+//! The log may grow as large as the snapshot, so that snapshots at most double what is written.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::shared::Shared;
+
+/// Minimum time between two checks. It also lets followers fetch a large entry before it is purged.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// This fraction of the log's allowance stays after a snapshot, for members that lag a little.
+const KEPT_FRACTION: usize = 8;
+
+/// Compacts the log as entries are applied, until the node stops.
+pub(super) async fn run(shared: Arc<Shared>) {
+    let mut applied = shared.applied_state.clone();
+    loop {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        if compact(&shared).await.is_none() || applied.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Takes a snapshot and purges the log, if that is too large. Returns `None` once the node has stopped.
+async fn compact(shared: &Shared) -> Option<()> {
+    let snapshot_len = shared.store.snapshot().ok()?.map_or(0, |snapshot| snapshot.data.len());
+    let allowance = snapshot_len.max(shared.timing.snapshot_after_bytes);
+    let applied = shared.applied();
+    let beyond = |bytes| shared.store.newest_entry_beyond(applied, bytes).ok();
+    let Some(purged) = beyond(allowance)?.and(beyond(allowance / KEPT_FRACTION)?) else {
+        return Some(());
+    };
+    let mut metrics = shared.raft.metrics();
+    // openraft ignores the request while it builds an earlier snapshot.
+    while metrics.borrow().snapshot.is_none_or(|snapshot| snapshot.index < purged) {
+        shared.raft.trigger().snapshot().await.ok()?;
+        let before = metrics.borrow().snapshot;
+        let built = async { metrics.wait_for(|now| now.snapshot != before).await.is_ok() };
+        tokio::time::timeout(shared.timing.request_timeout, built)
+            .await
+            .unwrap_or(true)
+            .then_some(())?;
+    }
+    shared.raft.trigger().purge_log(purged).await.ok()
+}
