@@ -19,6 +19,13 @@ pub(crate) fn data(tags: &[[u8; 4]], payload_len: u16) -> Vec<u8> {
     frame
 }
 
+/// Whether `received` is `sent`, which may have been padded to the shortest frame.
+pub(crate) fn is_copy(received: &[u8], sent: &[u8]) -> bool {
+    let is_padded =
+        received.len() == HEADER_LEN + usize::from(MIN_PAYLOAD) && received.starts_with(sent);
+    is_padded || received == sent
+}
+
 pub(crate) fn addressed_to(destination: [u8; 6]) -> Vec<u8> {
     [&destination, &data(&[], MIN_PAYLOAD)[6..]].concat()
 }

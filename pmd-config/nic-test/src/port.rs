@@ -117,14 +117,14 @@ impl Port<'_> {
         }
     }
 
-    /// Repeats `frames` until one of them reaches `to` unchanged.
+    /// Repeats `frames` until one of them reaches `to` unchanged, apart from padding.
     pub(crate) fn deliver(&mut self, to: &mut Port<'_>, frames: &[Vec<u8>]) -> Option<Arrival> {
         wait_for(self.stop, FRAME_TIMEOUT, || {
             let mut burst = frames.iter().filter_map(|frame| self.pool.frame(frame)).collect();
             self.send(&mut burst);
             let mut arrival = None;
             to.receive(|queue, frame| {
-                if frames.iter().any(|sent| sent == frame.bytes()) {
+                if frames.iter().any(|sent| frames::is_copy(frame.bytes(), sent)) {
                     arrival = Some(Arrival { queue, is_verified: frame.is_checksum_verified() });
                 }
             });

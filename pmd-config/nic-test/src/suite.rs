@@ -74,6 +74,12 @@ fn basics(duration: Duration) -> Vec<Check> {
     ];
     let stacks = [CUSTOMER_TAG, SERVICE_TAG].map(|outer| data(&[outer, CUSTOMER_TAG], MIN_PAYLOAD));
     let full = [0, 1, 2].map(|tags| data(&[CUSTOMER_TAG; 2][..tags], STANDARD_MTU));
+    // A bare header with and without a tag, and an ARP packet. Each differs from the others before its padding.
+    let short = vec![
+        data(&[], 28),
+        data(&[CUSTOMER_TAG], 0),
+        frames::addressed_to(broadcast)[..frames::HEADER_LEN].into(),
+    ];
     let rate = |subject, len| {
         Check::new(subject, move |from, to| load::rate(from, to, len, duration), REPORT_IT)
     };
@@ -86,6 +92,7 @@ fn basics(duration: Duration) -> Vec<Check> {
             full.into(),
             "raise the MTU of the physical function or the hypervisor by 8 bytes",
         ),
+        Check::frames("short frames", short, REPORT_IT),
         Check::frames(
             "LACP",
             vec![frames::lacp()],

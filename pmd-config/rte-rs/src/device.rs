@@ -276,8 +276,8 @@ impl RunningDevice {
         self.core.nic().is_some_and(|nic| nic.driver.chains_frames())
     }
 
-    pub(crate) fn needs_padding(&self) -> bool {
-        self.core.nic().is_some_and(|nic| nic.driver.needs_padding())
+    pub(crate) fn is_nic(&self) -> bool {
+        self.core.nic().is_some()
     }
 
     pub(crate) const fn max_frame_len(&self) -> u32 {

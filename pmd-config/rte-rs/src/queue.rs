@@ -21,6 +21,10 @@ const RECEIVE_CALL: u16 = 32;
 /// Length in bytes of the shortest Ethernet frame, without FCS.
 const MIN_FRAME_LEN: u16 = 60;
 
+/// Length in bytes of an Ethernet header and an IPv4 header. A kernel driver pads frames itself, but not those of an
+/// XDP socket, and no NIC objects to one of this length.
+const MIN_SOCKET_FRAME_LEN: u16 = 34;
+
 /// A receive queue of a started device: movable to another thread, never shared between two.
 #[derive(Debug)]
 pub struct RxQueue(Receive);
@@ -56,7 +60,7 @@ struct RawQueue {
     running: Arc<RunningDevice>,
     /// Whether to linearize received frames, because the driver chains frames that fit into one buffer.
     joins_frames: bool,
-    /// Whether to pad short frames before they are sent, because the driver may not.
+    /// Whether to pad short frames before they are sent, because the device is a NIC.
     pads_frames: bool,
     verifies_checksums: bool,
     computes_checksums: bool,
@@ -79,7 +83,7 @@ impl RawQueue {
             index,
             running: Arc::clone(running),
             joins_frames: running.chains_frames(),
-            pads_frames: running.needs_padding(),
+            pads_frames: running.is_nic(),
             verifies_checksums: running.verifies_checksums(),
             computes_checksums: running.computes_checksums(),
             express: None,
@@ -144,18 +148,35 @@ impl RawQueue {
         #[expect(clippy::cast_possible_truncation, reason = "at most BURST")]
         let count = frames.len().min(BURST) as u16;
         if self.pads_frames {
-            for raw in frames.iter().copied().filter_map(NonNull::new) {
-                // SAFETY: the caller owns the buffer and does not use it meanwhile, and it is not freed here.
-                let mut frame = ManuallyDrop::new(unsafe { Mbuf::from_raw(raw) });
-                let missing = MIN_FRAME_LEN.saturating_sub(frame.head().data_len);
-                // A short frame leaves nearly all of its buffer free.
-                let _ = missing > 0 && frame.append_zeros(missing);
-            }
+            // SAFETY: the caller owns the buffers.
+            unsafe { pad_frames_below(MIN_FRAME_LEN, frames) };
         }
         let frames = frames.as_mut_ptr();
         // SAFETY: the queue is set up and started, no other thread uses it (`&mut self`), and the caller gives up the
         // `count` buffers.
         usize::from(unsafe { function(queue, frames, count) }.min(count))
+    }
+}
+
+/// Pads each frame that is shorter than `least` to the shortest Ethernet frame.
+///
+/// Drivers leave the shortest length to `rte_eth_tx_prepare`, which would cost every frame a call. i40e, ice and iavf
+/// hang below 17 bytes, mlx5 ends its burst below 19, and bnxt needs 52. The pipeline keeps the other limits of that
+/// function: see "Frames that leave for a NIC" in `docs/reference/nic-drivers.md`.
+///
+/// # Safety
+/// The caller owns the buffers.
+#[inline]
+unsafe fn pad_frames_below(least: u16, frames: &mut [*mut rte_mbuf]) {
+    for raw in frames.iter().copied().filter_map(NonNull::new) {
+        // SAFETY: the caller owns the buffer and does not use it meanwhile, and it is not freed here.
+        let mut frame = ManuallyDrop::new(unsafe { Mbuf::from_raw(raw) });
+        let len = frame.head().data_len;
+        if len < least {
+            std::hint::cold_path();
+            // A short frame leaves nearly all of its buffer free.
+            let _ = frame.append_zeros(MIN_FRAME_LEN - len);
+        }
     }
 }
 
@@ -349,6 +370,10 @@ impl TxQueue {
         }
         let mut slots = [MaybeUninit::uninit(); N];
         let raw = drain_raw(burst, &mut slots);
+        if matches!(self.0, Transmit::Packet(_) | Transmit::Xdp(_)) {
+            // SAFETY: `burst` owned the buffers exclusively, and `drain_raw` has released them.
+            unsafe { pad_frames_below(MIN_SOCKET_FRAME_LEN, raw) };
+        }
         let sent = match &mut self.0 {
             // SAFETY: `burst` owned the buffers exclusively, and `drain_raw` has released them.
             Transmit::Ethdev(queue) => unsafe { queue.transmit(raw) },

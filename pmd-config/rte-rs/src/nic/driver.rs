@@ -64,8 +64,6 @@ enum Quirk {
     LosesAutoneg,
     /// With checksum offload, the hypervisor may deliver frames whose checksums were never computed.
     PartialChecksums,
-    /// The driver pads short frames in its scalar code, but not in its vector code.
-    NeedsPadding,
     /// A link that returns still has its flow control, and setting that again would reset the PHY.
     KeepsLinkSettings,
 }
@@ -96,8 +94,7 @@ impl Driver {
         use Matching::{Anything, TypeAndUdp, TypeAndUdp4};
         use Quirk::{
             ChainsFrames, KeepsLinkSettings, KeepsLinkUp, LosesAutoneg, MayLeaveLinkUp,
-            NeedsPadding, NeedsSetMtu, NeverPromiscuous, NoRoomForTags, PartialChecksums,
-            RestartsLinkOnPoll,
+            NeedsSetMtu, NeverPromiscuous, NoRoomForTags, PartialChecksums, RestartsLinkOnPoll,
         };
         let plain = Self {
             link_detection: LinkDetection::Interrupt,
@@ -143,7 +140,7 @@ impl Driver {
             },
             "net_bnxt" => Self {
                 error_counters: &["rx_fcs_err_frames", "rx_align_err_frames"],
-                quirks: &[NeedsPadding, KeepsLinkSettings],
+                quirks: &[KeepsLinkSettings],
                 ..plain
             },
             "net_ena" => Self { quirks: &[NeedsSetMtu], ..plain },
@@ -178,10 +175,6 @@ impl Driver {
 
     pub(crate) fn chains_frames(self) -> bool {
         self.has(Quirk::ChainsFrames)
-    }
-
-    pub(crate) fn needs_padding(self) -> bool {
-        self.has(Quirk::NeedsPadding)
     }
 
     pub(crate) fn keeps_link_settings(self) -> bool {

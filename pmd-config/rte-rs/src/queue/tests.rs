@@ -1,6 +1,7 @@
 //! Tests of the workarounds in an ethdev's queues.
 
 use super::*;
+use crate::nic::NicSettings;
 use crate::testing::start_eal;
 use crate::{Device, DeviceConfig, DeviceSpec};
 
@@ -58,13 +59,12 @@ fn backlog_never_uses_up_a_ring_that_refills_like_i40e() {
 }
 
 #[test]
-fn burst_keeps_its_order_over_two_calls_and_short_frames_are_padded() {
+fn burst_keeps_its_order_over_two_calls_and_any_nic_gets_short_frames_padded() {
     let (eal, pool) = start_eal();
-    let mut device = Device::plug(&eal, &DeviceSpec::ring("nic").unwrap()).unwrap();
+    let spec = DeviceSpec::ring("nic").unwrap().treated_as_nic(NicSettings::default());
+    let mut device = Device::plug(&eal, &spec).unwrap();
     let mut queues = device.start(&DeviceConfig::bridge(1500), &pool).unwrap();
-    let Transmit::Ethdev(queue) = &mut queues.transmit[0].0 else { panic!("not an ethdev") };
-    queue.pads_frames = true;
-    let mut frames: Vec<_> = (30..80_u8).map(|len| vec![len; len.into()]).collect();
+    let mut frames: Vec<_> = (0..64_u8).map(|len| vec![len; len.into()]).collect();
     let mut burst: ArrayVec<_, BURST> = frames.iter().map(|it| pool.frame(it).unwrap()).collect();
 
     queues.transmit[0].transmit(&mut burst);

@@ -35,6 +35,24 @@ fn tagged_frames_cross_veth_pair_unchanged() {
 }
 
 #[test]
+fn frame_that_could_hang_a_nic_is_padded() {
+    let (world, v0, v1) = veth(1500);
+    let (mut v0, mut v1) = (world.start(&v0), world.start(&v1));
+    v0.wait_for(LinkState::Up);
+    let short = [14, 33, 34].map(|len| frames(1500)[0][..len].to_vec());
+    let mut burst: ArrayVec<_, BURST> =
+        short.iter().map(|it| world.pool.frame(it).unwrap()).collect();
+
+    v0.tx.transmit(&mut burst);
+
+    let deadline = Instant::now() + TIMEOUT;
+    while burst.len() < short.len() && Instant::now() < deadline {
+        v1.rx.receive(&mut burst);
+    }
+    assert_eq!(burst.iter().map(Mbuf::frame_len).collect::<Vec<_>>(), [60, 60, 34]);
+}
+
+#[test]
 fn frame_ends_a_park() {
     let (world, v0, v1) = veth(1500);
     let (mut v0, mut v1) = (world.start(&v0), world.start(&v1));
