@@ -6,6 +6,8 @@
 //!
 //! A bucket holds `frames x ticks_per_second` credits, gains `frames_per_second` of them per tick
 //! and pays `ticks_per_second` for a frame: exact in integers at any clock rate.
+//!
+//! A trunk's bucket that has run empty is shared fairly between its VLANs until it is full again: see [`Sharing`].
 
 use bridge_model::compile::{StormLimits, StormRate};
 
@@ -21,6 +23,7 @@ pub(crate) enum StormKind {
 }
 
 const KINDS: usize = 3;
+const VIDS: usize = 4096;
 
 /// Ingress or egress. Both directions have the same limits but separate buckets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,20 +64,28 @@ pub(crate) struct StormImage {
     port: PortSlot,
     per_port: [Rate; KINDS],
     per_vid: [Rate; KINDS],
+    is_trunk: bool,
 }
 
 impl StormImage {
+    /// `per_vid` is `None` for a port without VLANs.
     pub(crate) fn new(
         port: PortSlot,
         per_port: &StormLimits,
-        per_vid: &StormLimits,
+        per_vid: Option<&StormLimits>,
         ticks_per_second: u64,
     ) -> Self {
         let rates = |limits: &StormLimits| {
             [limits.broadcast, limits.multicast, limits.unknown_unicast]
                 .map(|rate| Rate::new(rate, ticks_per_second))
         };
-        Self { port, per_port: rates(per_port), per_vid: rates(per_vid) }
+        let is_trunk = per_vid.is_some();
+        Self {
+            port,
+            per_port: rates(per_port),
+            per_vid: per_vid.map(rates).unwrap_or_default(),
+            is_trunk,
+        }
     }
 
     pub(crate) fn is_unlimited(&self) -> bool {
@@ -86,34 +97,101 @@ impl StormImage {
     }
 }
 
-/// A token bucket: its credits and the time of its last refill.
+/// A token bucket, which starts full.
 #[derive(Clone, Copy, Debug, Default)]
 struct Bucket {
-    credits: u64,
+    /// The credits that it lacks.
+    spent: u64,
+    /// The time of its last refill.
     since: u64,
-    /// Whether the bucket has seen a frame. An unused bucket counts as full.
-    used: bool,
 }
 
 impl Bucket {
-    fn refill(&mut self, rate: Rate, now: u64) {
-        if self.used {
-            let gained = now.saturating_sub(self.since).saturating_mul(rate.gain);
-            self.credits = self.credits.saturating_add(gained).min(rate.depth);
-        } else {
-            self.used = true;
-            self.credits = rate.depth;
-        }
-        self.since = now;
+    /// Returns the credits that have arrived since the last refill, including those that overflow.
+    #[inline]
+    fn refill(&mut self, rate: Rate, now: u64) -> u64 {
+        let gained = now.saturating_sub(self.since).saturating_mul(rate.gain);
+        *self = Self { spent: self.spent.saturating_sub(gained), since: now };
+        gained
+    }
+
+    const fn credits(self, rate: Rate) -> u64 {
+        rate.depth - self.spent
+    }
+}
+
+/// The fair sharing of a trunk's bucket, by a dynamic threshold as in a switch's shared buffer.
+///
+/// A VLAN's frame must leave as many credits in the bucket as that VLAN owes, and adds its cost to the debt. All debts
+/// fall at the bucket's rate, but only while it is at least half full. So the VLANs that storm owe the same and get the
+/// same, together they get the whole rate, and half a bucket stays for those that owe nothing.
+#[derive(Clone, Copy, Debug, Default)]
+struct Sharing {
+    is_active: bool,
+    /// The credits by which debts have fallen so far. It wraps.
+    repaid: u64,
+}
+
+impl Sharing {
+    /// Follows a refill of `gained` credits, before which the bucket lacked `spent`.
+    fn repay(&mut self, rate: Rate, spent: u64, gained: u64) {
+        self.is_active = gained < spent;
+        let to_half = spent.saturating_sub(rate.depth / 2);
+        let repaid = if self.is_active { gained.saturating_sub(to_half) } else { rate.depth };
+        self.repaid = self.repaid.wrapping_add(repaid);
+    }
+
+    /// The debt of a VLAN that owes nothing once `repaid` reaches `due`. No debt exceeds the bucket.
+    const fn debt(self, rate: Rate, due: u64) -> u64 {
+        let debt = due.wrapping_sub(self.repaid);
+        if debt <= rate.depth { debt } else { 0 }
     }
 }
 
 /// The buckets of one port in one direction.
 #[derive(Debug, Default)]
 struct DirectionBuckets {
-    per_port: [Bucket; KINDS],
-    /// One set for each of the 4096 VIDs, or empty if the port has no per-VID limit.
+    per_port: [(Bucket, Sharing); KINDS],
+    /// One set for each VID, or empty if the port has no per-VID limit.
     per_vid: Box<[[Bucket; KINDS]]>,
+    /// For each VID, the point at which its [debts](Sharing::debt) are repaid. Empty unless the port is a trunk, and
+    /// read only while a bucket is shared.
+    due: Box<[[u64; KINDS]]>,
+}
+
+impl DirectionBuckets {
+    /// Takes a token of the VID's own limit, if it has one.
+    #[inline]
+    fn take_of_vid(&mut self, rate: Rate, kind: usize, vid: u16, now: u64) -> bool {
+        let buckets = self.per_vid.get_mut(usize::from(vid));
+        let Some(buckets) = buckets.filter(|_| rate.is_limit() && vid != 0) else { return true };
+        let bucket = &mut buckets[kind];
+        bucket.refill(rate, now);
+        let has_token = bucket.credits(rate) >= rate.cost;
+        bucket.spent += if has_token { rate.cost } else { 0 };
+        has_token
+    }
+
+    /// Like [`StormBuckets::admit`], while the port's bucket is shared.
+    #[inline(never)]
+    fn admit_shared(&mut self, storm: &StormImage, kind: usize, vid: u16, now: u64) -> bool {
+        let (rate, index) = (storm.per_port[kind], usize::from(vid));
+        let (bucket, sharing) = &mut self.per_port[kind];
+        sharing.repay(rate, bucket.spent, bucket.refill(rate, now));
+        let debt = self.due.get(index).map_or(0, |due| sharing.debt(rate, due[kind]));
+        if bucket.credits(rate) < rate.cost + debt
+            || !self.take_of_vid(storm.per_vid[kind], kind, vid, now)
+        {
+            return false;
+        }
+        let (bucket, sharing) = &mut self.per_port[kind];
+        if let Some(due) = self.due.get_mut(index).filter(|_| sharing.is_active) {
+            due[kind] = sharing.repaid.wrapping_add(debt + rate.cost);
+        }
+        bucket.spent += rate.cost;
+        sharing.is_active |= bucket.credits(rate) < rate.cost;
+        true
+    }
 }
 
 /// The buckets of one port, and the rates that they were filled at.
@@ -134,6 +212,12 @@ impl PortBuckets {
         for (new, old) in self.directions.iter_mut().zip(&mut old.directions) {
             for (kind, _) in per_port.iter().enumerate().filter(|(_, same)| **same) {
                 new.per_port[kind] = old.per_port[kind];
+            }
+            if new.due.len() == old.due.len() {
+                std::mem::swap(&mut new.due, &mut old.due);
+                for (kind, _) in per_port.iter().enumerate().filter(|(_, same)| !**same) {
+                    new.due.iter_mut().for_each(|due| due[kind] = 0);
+                }
             }
             if new.per_vid.is_empty() || old.per_vid.is_empty() {
                 continue;
@@ -159,8 +243,8 @@ impl StormBuckets {
     pub(crate) fn new(storms: &[StormImage]) -> Self {
         let direction = |storm: &StormImage| DirectionBuckets {
             per_port: Default::default(),
-            per_vid: if storm.has_per_vid() { vec![Default::default(); 4096] } else { Vec::new() }
-                .into(),
+            per_vid: vec![Default::default(); if storm.has_per_vid() { VIDS } else { 0 }].into(),
+            due: vec![[0; KINDS]; if storm.is_trunk { VIDS } else { 0 }].into(),
         };
         let port = |storm: &StormImage| PortBuckets {
             rates: [storm.per_port, storm.per_vid],
@@ -173,7 +257,7 @@ impl StormBuckets {
 
     /// Takes over the buckets of `old` for every unchanged port and rate, so that an unrelated change does not refill
     /// them. A bucket whose rate changed starts full. Does not allocate; makes one pass over the ports, and over the
-    /// VIDs of a port whose per-VID rate changed.
+    /// VIDs of a port whose rate changed.
     pub(crate) fn adopt(&mut self, old: &mut Self) {
         let mut before = old.order.iter().peekable();
         for (port, index) in &self.order {
@@ -203,123 +287,24 @@ impl StormBuckets {
         };
         let buckets = &mut buckets.directions[direction as usize];
         let kind = kind as usize;
-        let (per_port, per_vid) = (storm.per_port[kind], storm.per_vid[kind]);
-        let port = &mut buckets.per_port[kind];
-        if per_port.is_limit() {
-            port.refill(per_port, now);
-            if port.credits < per_port.cost {
-                return false;
-            }
+        let (rate, (bucket, sharing)) = (storm.per_port[kind], &mut buckets.per_port[kind]);
+        if sharing.is_active {
+            return buckets.admit_shared(storm, kind, vid, now);
         }
-        if let Some(buckets) = buckets.per_vid.get_mut(usize::from(vid))
-            && per_vid.is_limit()
-            && vid != 0
-        {
-            let bucket = &mut buckets[kind];
-            bucket.refill(per_vid, now);
-            if bucket.credits < per_vid.cost {
-                return false;
-            }
-            bucket.credits -= per_vid.cost;
+        // Without a limit, the rate is all zeros and refuses nothing.
+        bucket.refill(rate, now);
+        let Some(left) = bucket.credits(rate).checked_sub(rate.cost) else { return false };
+        if !buckets.take_of_vid(storm.per_vid[kind], kind, vid, now) {
+            return false;
         }
-        if per_port.is_limit() {
-            port.credits -= per_port.cost;
+        let (bucket, sharing) = &mut buckets.per_port[kind];
+        bucket.spent += rate.cost;
+        if left < rate.cost {
+            sharing.is_active = storm.is_trunk;
         }
         true
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::StormDirection::{In, Out};
-    use super::StormKind::{Broadcast, Multicast, UnknownUnicast};
-    use super::*;
-
-    const HZ: u64 = 1_000;
-
-    fn limit(frames_per_second: u32, burst: u32) -> StormLimits {
-        let broadcast = Some(StormRate { frames_per_second, burst });
-        StormLimits { broadcast, ..StormLimits::default() }
-    }
-
-    fn admitted(image: &[StormImage], state: &mut StormBuckets, vid: u16, now: u64) -> usize {
-        (0..100).filter(|_| state.admit(image, 0, In, Broadcast, vid, now)).count()
-    }
-
-    #[test]
-    fn bucket_allows_a_burst_then_the_rate_and_caps_its_refill() {
-        let image = [StormImage::new(PortSlot(1), &limit(10, 5), &StormLimits::default(), HZ)];
-        let mut state = StormBuckets::new(&image);
-        assert_eq!(admitted(&image, &mut state, 0, 0), 5);
-        assert_eq!(admitted(&image, &mut state, 0, 99), 0);
-        assert_eq!(admitted(&image, &mut state, 0, 100), 1);
-        assert_eq!(admitted(&image, &mut state, 0, 400), 3);
-        assert_eq!(admitted(&image, &mut state, 0, u64::MAX), 5);
-    }
-
-    #[test]
-    fn broadcast_limit_does_not_affect_multicast_or_unknown_unicast() {
-        let image = [StormImage::new(PortSlot(1), &limit(1, 1), &StormLimits::default(), HZ)];
-        let mut state = StormBuckets::new(&image);
-        assert!((0..50).all(|_| state.admit(&image, 0, In, Multicast, 0, 0)));
-        assert!((0..50).all(|_| state.admit(&image, 0, In, UnknownUnicast, 0, 0)));
-    }
-
-    #[test]
-    fn ingress_and_egress_have_separate_storm_buckets() {
-        let image = [StormImage::new(PortSlot(1), &limit(1, 3), &limit(1, 2), HZ)];
-        let mut state = StormBuckets::new(&image);
-        assert_eq!(admitted(&image, &mut state, 7, 0), 2);
-        assert_eq!((0..9).filter(|_| state.admit(&image, 0, Out, Broadcast, 7, 0)).count(), 2);
-        assert_eq!((0..9).filter(|_| state.admit(&image, 0, Out, Broadcast, 8, 0)).count(), 1);
-    }
-
-    #[test]
-    fn frame_dropped_by_storm_control_spends_no_port_or_vid_token() {
-        let image = [StormImage::new(PortSlot(1), &limit(1, 10), &limit(1, 3), HZ)];
-        let mut state = StormBuckets::new(&image);
-        assert_eq!(admitted(&image, &mut state, 7, 0), 3);
-        assert_eq!(admitted(&image, &mut state, 8, 0), 3);
-        assert_eq!(admitted(&image, &mut state, 9, 0), 3);
-        // One port token is left: the refusals above took none.
-        assert_eq!(admitted(&image, &mut state, 10, 0), 1);
-        // VID 11 spent no tokens on the frames that the port refused.
-        assert_eq!(admitted(&image, &mut state, 11, 0), 0);
-        assert_eq!(admitted(&image, &mut state, 11, 10_000), 3);
-    }
-
-    #[test]
-    fn new_image_keeps_the_storm_buckets_of_each_port() {
-        let none = StormLimits::default();
-        let port = |slot, burst| StormImage::new(PortSlot(slot), &limit(1, burst), &none, HZ);
-        let before = [port(9, 5), port(2, 5)];
-        let mut old = StormBuckets::new(&before);
-        for _ in 0..3 {
-            assert!(old.admit(&before, 1, In, Broadcast, 0, 0));
-        }
-        let after = [port(2, 5), port(3, 5), port(9, 5)];
-        let mut new = StormBuckets::new(&after);
-        new.adopt(&mut old);
-        let left = |state: &mut StormBuckets, index| {
-            (0..100).filter(|_| state.admit(&after, index, In, Broadcast, 0, 0)).count()
-        };
-        assert_eq!(left(&mut new, 0), 2);
-        assert_eq!(left(&mut new, 1), 5);
-        assert_eq!(left(&mut new, 2), 5);
-    }
-
-    #[test]
-    fn storm_rate_change_refills_only_the_affected_bucket() {
-        let port = |per_vid| [StormImage::new(PortSlot(1), &limit(1, 20), &per_vid, HZ)];
-        let before = port(limit(1, 3));
-        let mut old = StormBuckets::new(&before);
-        assert_eq!(admitted(&before, &mut old, 7, 0), 3);
-        let after = port(limit(1, 4));
-        let mut new = StormBuckets::new(&after);
-        new.adopt(&mut old);
-        assert_eq!(admitted(&after, &mut new, 7, 0), 4, "the VID's bucket is new");
-        assert_eq!(admitted(&after, &mut new, 8, 0) + admitted(&after, &mut new, 9, 0), 8);
-        let port_left: usize = (10..20).map(|vid| admitted(&after, &mut new, vid, 0)).sum();
-        assert_eq!(port_left, 20 - 3 - 4 - 8, "the port's goes on");
-    }
-}
+mod tests;

@@ -53,25 +53,47 @@ impl Kind {
 
 /// A token bucket whose level is in billionths of a frame, so that a rate of `r` frames per second adds `r` per
 /// nanosecond.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 struct Bucket {
     rate: StormRate,
     level: u128,
     filled: Duration,
+    /// What each VLAN owes, from the frame that empties a trunk's bucket until it is full again.
+    debts: Option<BTreeMap<Option<VlanId>, u128>>,
 }
 
 const FRAME: u128 = 1_000_000_000;
 
 impl Bucket {
     fn full(rate: StormRate, now: Duration) -> Self {
-        Self { rate, level: u128::from(rate.burst) * FRAME, filled: now }
+        Self { rate, level: u128::from(rate.burst) * FRAME, filled: now, debts: None }
     }
 
     fn refill(&mut self, now: Duration) {
         let StormRate { frames_per_second, burst } = self.rate;
         let gained = now.saturating_sub(self.filled).as_nanos() * u128::from(frames_per_second);
-        self.level = (self.level + gained).min(u128::from(burst) * FRAME);
+        let full = u128::from(burst) * FRAME;
+        let above_half = (self.level + gained).saturating_sub(self.level.max(full / 2));
+        for debt in self.debts.iter_mut().flat_map(BTreeMap::values_mut) {
+            *debt = debt.saturating_sub(above_half);
+        }
+        self.level = (self.level + gained).min(full);
+        self.debts.take_if(|_| self.level == full);
         self.filled = now;
+    }
+
+    fn debt(&self, vid: Option<VlanId>) -> u128 {
+        self.debts.as_ref().and_then(|debts| debts.get(&vid)).copied().unwrap_or(0)
+    }
+
+    /// `vid` is given for the bucket of a whole trunk.
+    fn take(&mut self, vid: Option<VlanId>) {
+        self.level -= FRAME;
+        match &mut self.debts {
+            Some(debts) => *debts.entry(vid).or_default() += FRAME,
+            None if vid.is_some() && self.level < FRAME => self.debts = Some(BTreeMap::new()),
+            None => {}
+        }
     }
 }
 
@@ -81,7 +103,7 @@ pub(super) struct Storms(BTreeMap<(Name, Option<VlanId>, Direction, Kind), Bucke
 
 impl Storms {
     /// Takes one token for a frame from its port's bucket and one from its VLAN's bucket on that port. If either bucket
-    /// is empty, the frame is refused and takes no token.
+    /// would keep less than the VLAN owes it, the frame is refused and takes no token.
     pub(super) fn admit(
         &mut self,
         now: Duration,
@@ -99,13 +121,13 @@ impl Storms {
         for (key, rate) in &buckets {
             let bucket = self.0.entry(key.clone()).or_insert_with(|| Bucket::full(*rate, now));
             bucket.refill(now);
-            if bucket.level < FRAME {
+            if bucket.level < FRAME + bucket.debt(vid) {
                 return Err(kind.reason(direction));
             }
         }
         for (key, _) in &buckets {
             if let Some(bucket) = self.0.get_mut(key) {
-                bucket.level -= FRAME;
+                bucket.take(vid.filter(|_| key.1.is_none()));
             }
         }
         Ok(())

@@ -142,13 +142,13 @@ drop_reasons! {
         "Usually nothing. A high rate means that the link flaps.";
     StormBroadcast = "storm_broadcast", Admission, Attack,
         "The broadcast rate of the port, or of the VLAN on it, exceeds its storm control limit.",
-        "Look for a loop or a broken sender behind the port. If the rate is legitimate, raise `stormControl.broadcast`, and `stormControl.perVlan.broadcast` if it is set. Without a lower limit per VLAN, all VLANs of a trunk lose frames.";
+        "Look for a loop or a broken sender behind the port. If the rate is legitimate, raise `stormControl.broadcast`, and `stormControl.perVlan.broadcast` if it is set. On a trunk, only the VLANs that send more than their share lose frames.";
     StormMulticast = "storm_multicast", Admission, Attack,
         "The multicast rate of the port, or of the VLAN on it, exceeds its storm control limit.",
-        "Look for a loop or a broken sender behind the port. If the rate is legitimate, raise `stormControl.multicast`, and `stormControl.perVlan.multicast` if it is set. Without a lower limit per VLAN, all VLANs of a trunk lose frames.";
+        "Look for a loop or a broken sender behind the port. If the rate is legitimate, raise `stormControl.multicast`, and `stormControl.perVlan.multicast` if it is set. On a trunk, only the VLANs that send more than their share lose frames.";
     StormUnknown = "storm_unknown", Forward, Attack,
         "The rate of frames to unknown destinations exceeds the storm control limit of the port, or of the VLAN on it.",
-        "Look for a sender that scans addresses or for destinations that never answer. If the rate is legitimate, raise `stormControl.unknownUnicast`, and `stormControl.perVlan.unknownUnicast` if it is set. Without a lower limit per VLAN, all VLANs of a trunk lose frames.";
+        "Look for a sender that scans addresses or for destinations that never answer. If the rate is legitimate, raise `stormControl.unknownUnicast`, and `stormControl.perVlan.unknownUnicast` if it is set. On a trunk, only the VLANs that send more than their share lose frames.";
     RateLimitIngress = "rate_limit_ingress", Admission, Expected,
         "The access port, or a VLAN on the trunk, sends more than the `rateLimit` of that port or VLAN link allows.",
         "Nothing if the limit is meant to hold: TCP finds it by losing frames. Otherwise raise `rateLimit.ingress`; on a trunk, the sample names the VLAN.";

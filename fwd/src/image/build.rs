@@ -304,7 +304,7 @@ impl<'a> Builder<'a> {
                 (slot, u32::from(block.unwrap_or_default().0) << 12)
             });
             self.exits.ports.push((slot, vid_base));
-            let (whole, per_vid) = (&port.storm, &port.storm_per_vid);
+            let (whole, per_vid) = (&port.storm, port.storm_per_vid.as_ref());
             let storm = StormImage::new(slot, whole, per_vid, self.ticks_per_second);
             let storm = if storm.is_unlimited() {
                 0

@@ -13,8 +13,8 @@ pub struct PortTable {
     pub interface: InterfaceId,
     /// Limits on flooded traffic that arrives here, for the whole port.
     pub storm: StormLimits,
-    /// Limits on flooded traffic for each VID of a trunk separately.
-    pub storm_per_vid: StormLimits,
+    /// Limits on flooded traffic for each VID separately; `None` unless the port is a trunk.
+    pub storm_per_vid: Option<StormLimits>,
     /// Maximum number of MACs learned on the port, over all its VIDs.
     pub mac_limit: Option<MacLimit>,
 }

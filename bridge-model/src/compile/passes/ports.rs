@@ -23,7 +23,7 @@ pub(crate) fn update(
             name: trunk.trunk.name.clone(),
             interface: trunk.interface,
             storm: trunk.trunk.storm_control.port,
-            storm_per_vid: trunk.trunk.storm_control.per_vlan,
+            storm_per_vid: Some(trunk.trunk.storm_control.per_vlan),
             mac_limit: trunk.trunk.mac_limit,
         };
         by_name.insert(&trunk.trunk.name, port);
@@ -33,7 +33,7 @@ pub(crate) fn update(
             name: access.port.name.clone(),
             interface: access.interface,
             storm: access.port.storm_control.port,
-            storm_per_vid: StormLimits::default(),
+            storm_per_vid: None,
             mac_limit: access.port.mac_limit,
         };
         by_name.insert(&access.port.name, port);
@@ -67,7 +67,7 @@ fn port_without_limits(name: &Name, interface: InterfaceId) -> PortTable {
         name: name.clone(),
         interface,
         storm: StormLimits::default(),
-        storm_per_vid: StormLimits::default(),
+        storm_per_vid: None,
         mac_limit: None,
     }
 }

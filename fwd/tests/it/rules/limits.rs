@@ -101,6 +101,25 @@ fn section_2_6_flood_must_pass_both_port_and_per_vlan_storm_limits() {
 }
 
 #[test]
+fn section_2_6_storm_in_one_vlan_leaves_tokens_for_the_trunks_other_vlans() {
+    let mut w = site("eth1", "stormControl: {broadcast: {framesPerSecond: 10, burst: 8}}");
+    let directions = [
+        ("eth1", frame("S", "*").tag(10), "eth1", frame("T", "*").tag(20)),
+        ("vm1", frame("A", "*"), "vm3", frame("C", "*")),
+    ];
+    for (noisy, storm, quiet, question) in directions {
+        let mut copies = |interface, frame: &Frame| {
+            w.wait(Duration::from_millis(20));
+            w.send(interface, frame).copies().len()
+        };
+        let counts: Vec<_> = (0..150).map(|_| copies(noisy, &storm)).collect();
+
+        assert!(counts.iter().filter(|count| **count < 2).count() > 100, "the storm is limited");
+        assert_eq!([(); 2].map(|()| copies(quiet, &question)), [1, 1], "from {quiet}");
+    }
+}
+
+#[test]
 fn section_2_6_unknown_unicast_limit_applies_before_learning() {
     let mut w = site("vm1", "stormControl: {unknownUnicast: {framesPerSecond: 1, burst: 1}}");
     check(
