@@ -53,7 +53,7 @@ def all_steps(root: Path) -> list[Step]:
 
     return [
         Step("compat", "./scripts/soak compat", needs="SLUICE_COMPAT"),
-        *(Step(f"upgrade/{release}", f"./scripts/soak upgrade {release}") for release in ("0.3.0", "0.2.0", "0.1.0")),
+        *(Step(f"upgrade/{release}", f"./scripts/soak upgrade {release}") for release in ("0.4.0", "0.3.0", "0.2.0", "0.1.0")),
         *(Step(f"chaos/{seed}", f"./scripts/soak chaos {seed} 50") for seed in range(1, 5)),
         *(Step(f"chaos/stp-{seed}", f"./scripts/soak chaos {seed} 50 stp") for seed in range(1, 3)),
         *(Step(f"delays/{half}", f"./scripts/soak delays 1 {half}") for half in ("rust", "lab")),

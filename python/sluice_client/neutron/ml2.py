@@ -55,11 +55,14 @@ class MechanismDriver(api.MechanismDriver):
         self._gateway_bridges: dict[str, str] = self._reconciler.options.physical_networks
         self._subports = SubportGuard(self._gateway_bridges)
         registry.subscribe(self._link_before_commit, resources.PORT, events.BEFORE_UPDATE)
+        if self._reconciler.options.bind_ports is None and (drivers := _switch_drivers()):
+            LOG.info("Sluice binds no ports, because %s may configure switches. If that is wrong, set [sluice] bind_ports",
+                     ", ".join(drivers))
 
     def bind_port(self, context: Any) -> None:
         """Binds the VLAN only where nothing configures switches: a switch driver declines a port by not binding it."""
         binds = self._reconciler.options.bind_ports
-        if not _is_baremetal(context) or not context.binding_levels or (_has_switch_driver() if binds is None else not binds):
+        if not _is_baremetal(context) or not context.binding_levels or (_switch_drivers() if binds is None else not binds):
             return
         for segment in context.segments_to_bind:
             if vlan := self._vlan(segment):
@@ -183,9 +186,9 @@ def _option(group: str, name: str) -> Any:
     return getattr(getattr(cfg.CONF, group, None), name, None)
 
 
-def _has_switch_driver() -> bool:
+def _switch_drivers() -> list[str]:
     others = set(cfg.CONF.ml2.mechanism_drivers) - _HOST_DRIVERS
-    return bool(others - {"baremetal"} or (others and _option("networking_baremetal", "enabled_devices")))
+    return sorted(name for name in others if name != "baremetal" or _option("networking_baremetal", "enabled_devices"))
 
 
 def _is_baremetal(context: Any) -> bool:

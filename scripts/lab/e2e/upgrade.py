@@ -43,7 +43,8 @@ class Formats:
 
 
 _FORMATS = {"0.1.0": Formats(log=1, heartbeat=2, claims=None), "0.2.0": Formats(log=2, heartbeat=3, claims=None),
-            "0.3.0": Formats(log=3, heartbeat=3, claims=1), "0.4.0": Formats(log=4, heartbeat=3, claims=1)}
+            "0.3.0": Formats(log=3, heartbeat=3, claims=1), "0.4.0": Formats(log=4, heartbeat=3, claims=1),
+            "0.5.0": Formats(log=4, heartbeat=3, claims=1)}
 # Changes that need a log version.
 _FEATURES = {
     2: {"slower fail-over timers": {"failover": {"heartbeatInterval": "100ms", "multiplier": 10}},
