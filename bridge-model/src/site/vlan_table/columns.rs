@@ -104,7 +104,9 @@ impl NamedColumn {
 
     pub(super) fn not_found(&self) -> String {
         let (key, heading) = (self.column.heading(), Quoted(&self.heading));
-        format!("no column or field is named {heading}: correct --column {key}=")
+        format!(
+            "no column or field is named {heading}: give --column {key} a heading that the table has"
+        )
     }
 }
 

@@ -22,12 +22,19 @@ pub(super) fn read(
 ) -> Result<(), InvalidTable> {
     let pages = pages(text)?;
     let vlans = vlans(&pages)?;
-    let mut all_headings = BTreeSet::new();
+    let (mut all_headings, mut ignored) = (BTreeSet::new(), BTreeSet::new());
     for (number, vlan) in (1..).zip(&vlans) {
         let (headings, values): (Vec<_>, Vec<_>) = fields(vlan).unzip();
         all_headings.extend(headings.iter().cloned());
-        builder.add(number, cells(vlan, &Layout::new(headings, named), &values, named))?;
+        let layout = Layout::new(headings, named);
+        // NetBox's own fields are the same everywhere, but any custom field may hold the VNI.
+        let unread = layout.headings.iter().zip(&values).enumerate().filter(|(at, (_, value))| {
+            layout.column_at(*at).is_none() && !matches!(value, Value::Null)
+        });
+        ignored.extend(unread.filter_map(|(_, (it, _))| it.strip_prefix("cf_")).map(str::to_owned));
+        builder.add(number, cells(vlan, &layout, &values, named))?;
     }
+    builder.table.ignored = ignored.into_iter().collect();
     let all_headings = Vec::from_iter(all_headings);
     match named.iter().find(|it| it.is_lacking(&all_headings)) {
         Some(lacking) if !vlans.is_empty() => Err(InvalidTable(lacking.not_found())),

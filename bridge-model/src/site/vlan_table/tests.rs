@@ -67,6 +67,12 @@ fn row_may_be_a_range_or_end_early() {
 }
 
 #[test]
+fn custom_field_that_is_not_read_is_named() {
+    let text = r#"[{"id":9,"vid":1,"custom_fields":{"fab_id":20500,"vni":7,"unset":null}}]"#;
+    assert_eq!(read(text, &[]).unwrap().ignored, ["fab_id"]);
+}
+
+#[test]
 fn mistake_names_its_row_and_cause() {
     for (text, words) in [
         ("", "it is empty"),
@@ -87,7 +93,7 @@ fn mistake_names_its_row_and_cause() {
         ("vid,Name,name\n1,a,b", "row 1: two columns are named \"name\""),
         ("1,a\nvid,name\n2,b", "row 1: this looks like a VLAN"),
         ("vid,name\n1,\"a\nb\"\n\n,c", "row 4: the VID is missing"),
-        ("vid\n4095\n9-1", "row 3: \"9-1\" is not a VID"),
+        ("vid\n4095\n9-1\n", "row 3: \"9-1\" is not a VID"),
         ("vid\n\"1,234\"", "without thousands separators"),
         ("vid;vni\n1;10.000", "row 2: \"10.000\" is not a VNI"),
         ("vid,name\n1,a, b", "row 2: \"b\" stands beyond the last column"),
