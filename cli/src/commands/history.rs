@@ -179,7 +179,8 @@ async fn go_back<W: Write>(
             confirm_timeout: change.confirm_timeout,
             ..target.clone()
         });
-        identity.call(client, "roll back", Box::pin(client.config().rollback(request))).await
+        let task = if target.last_change { "undo" } else { "roll back" };
+        identity.call(client, task, Box::pin(client.config().rollback(request))).await
     });
     change.report(&answer.await?, out)
 }

@@ -18,7 +18,7 @@ pub(super) const fn error(reason: ErrorReason) -> Option<(&'static str, &'static
         ),
         ErrorReason::RevisionMismatch => (
             "The site is not at the expected revision: somebody changed it meanwhile.",
-            "Look at `sluice diff -f FILE` again, then repeat `sluice apply`.",
+            "Look at `sluice diff -f FILE` again, then repeat `sluice apply`. For `undo`, use one of the commands that the error names.",
         ),
         ErrorReason::SiteFileChanged => (
             "The site file was edited since the daemon last read it; applying would overwrite the edit.",

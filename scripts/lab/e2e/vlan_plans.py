@@ -114,6 +114,7 @@ def _ways_back(me: _Operator) -> None:
     revision = me.run("history --limit 1 -o name").strip()
     me.change("undo", f"`sluice undo --owner ipam {revision}`")
     me.change(f"undo --owner ipam {revision}", 'description "new" ->')
+    me.change("set vlans 30 description=newer --owner ipam")
     me.change("delete vlans 31,100-129 --force")
     said = me.run(f"cluster restore {snapshot}")
     me.report.check("a restore over an owner's object offers only --force", "--force" in said and "--owner" not in said, said)
