@@ -37,7 +37,8 @@ def run(bench: Bench) -> None:
         done = _test(vm, _IGB)
     bench.report.line(done.stdout)
     check("two igb ports pass, and the report names their model and driver", done, 0,
-          "8086:10c9", "net_e1000_igb", "ok short frames", "ok backlog", "ok link down and up", "ok jumbo frames", "ok checksums", "ok RSS")
+          "8086:10c9", "net_e1000_igb", "ok short frames", "ok backlog", "ok link down and up", "ok jumbo frames",
+          "ok checksums", "ok RSS")
     for name in _IGB:
         vm.set_link(name, up=False)
     check("a pulled cable is named", _test(vm, _IGB), _PROBLEMS, "FAIL cable", "no carrier")

@@ -205,7 +205,7 @@ fn field_count(message: &str) -> usize {
 
 #[test]
 fn every_key_that_release_0_3_lacks_is_listed_as_a_later_key() {
-    const FIELDS_OF_RELEASE_0_3: usize = 0;
+    const FIELDS_OF_RELEASE_0_3: usize = 155;
     let mut count = 0;
     for spec in messages::fields("sluice.v1.Resource").iter().filter(|it| it.number <= 15) {
         let Some(message) = spec.message.as_deref() else { continue };
