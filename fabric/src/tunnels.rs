@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bridge_model::compile::{Learned, covering};
 use bridge_model::text::Quoted;
-use bridge_model::topology::{SendsTo, Tunnel, unfit_for_host};
+use bridge_model::topology::{SendsTo, Tunnel, VniSet, unfit_for_host};
 use bridge_model::types::{Name, Vni};
 
 use crate::{Fabric, Site, limits};
@@ -93,9 +93,10 @@ impl Fabric {
                 learned.peer_vnis.insert(bridge.clone(), vni);
             }
         }
-        for Tunnel { name, remote, bridges, .. } in topology.tunnels.values() {
+        for tunnel @ Tunnel { name, remote, .. } in topology.tunnels.values() {
             let Some(wanted) = carried.remove(remote) else { continue };
-            let listed: BTreeSet<&Name> = bridges.iter().collect();
+            let listed: BTreeSet<&Name> =
+                topology.bridges_of_tunnel(tunnel).map(|bridge| &bridge.name).collect();
             if let Some(bridge) = wanted.iter().find(|bridge| !listed.contains(bridge)) {
                 derived.problems.push(format!("peer {remote} is tunnels/{name} of the site, which lacks bridge {bridge}; delete that tunnel"));
             }
@@ -127,6 +128,7 @@ impl Fabric {
                     zone,
                     remote,
                     bridges,
+                    vnis: VniSet::default(),
                     bfd: None,
                     ingress_replication: true,
                     sends_to,

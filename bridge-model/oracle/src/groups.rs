@@ -44,7 +44,7 @@ impl Site {
         let mut peers = self.peers();
         peers.retain(|peer| {
             let tunnel = self.topology.tunnels.get(peer.name).filter(|_| !peer.is_host());
-            tunnel.is_some_and(|one| one.bridges.contains(&bridge.name) && !one.ingress_replication)
+            tunnel.is_some_and(|one| one.carries(bridge) && !one.ingress_replication)
                 && peer.zone.kind == TunnelKind::Vxlan
                 && peer.remote.is_ipv4() == address.is_ipv4()
         });

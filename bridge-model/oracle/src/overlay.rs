@@ -270,7 +270,7 @@ impl Site {
             return Vec::new();
         }
         let takes_part = |peer: &Peer<'_>| match peer.tunnel {
-            Some(tunnel) => tunnel.bridges.contains(&bridge.name),
+            Some(tunnel) => tunnel.carries(bridge),
             None => self.has_exit(peer.name, &bridge.name),
         };
         let peers = self.peers().into_iter();

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! A VLAN link does not lead to its gateway bridge, because the trunks keep VLANs apart. These rules belong to log
-//! version 4.
+//! version 4, and that for a tunnel's `vnis` to version 5, which the key needs.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,15 +32,18 @@ impl Scope {
         if let Some(change) = changes.iter().find(is_excluded) {
             return Err(self.refuse(change));
         }
-        if !self.limits_vlans() {
-            return Ok(());
-        }
-        let (mut was, mut is) = (Search::new(self, before), Search::new(self, after));
         let refuse = |change: &ObjectChange, beyond| Refusal::ReachesBeyondScope {
             object: change.object.clone(),
             beyond,
             scope: Box::new(self.clone()),
         };
+        for change in changes {
+            self.check_vnis(after, change).map_err(|beyond| refuse(change, beyond))?;
+        }
+        if !self.limits_vlans() {
+            return Ok(());
+        }
+        let (mut was, mut is) = (Search::new(self, before), Search::new(self, after));
         // For the same reason, look one step away from each object before following any further.
         for change in changes {
             is.check_attachments(before, change).map_err(|beyond| refuse(change, beyond))?;
@@ -52,6 +55,21 @@ impl Scope {
             found.map_err(|beyond| refuse(change, beyond))?;
         }
         Ok(())
+    }
+
+    /// Checks that a bridge does not enter a tunnel by taking one of its `vnis`, unless the credential owns the tunnel.
+    /// The VTEP may use that VNI for a network that the site does not know.
+    fn check_vnis(&self, site: &Topology, change: &ObjectChange) -> Result<(), ObjectRef> {
+        let [old, new] = [&change.before, &change.after].map(|side| match side.as_ref()?.bare() {
+            Object::Bridge(bridge) => bridge.vni,
+            _ => None,
+        });
+        let Some(vni) = new.filter(|_| old != new) else { return Ok(()) };
+        let index = site.index();
+        let mut tunnels = index.tunnels_of_vni(vni).map(|name| ObjectRef::new(Kind::Tunnel, name));
+        let is_own =
+            |it: &ObjectRef| self.owner.is_some() && site.owner_of(it) == self.owner.as_ref();
+        tunnels.find(|tunnel| !is_own(tunnel)).map_or(Ok(()), Err)
     }
 
     /// Whether the object is beyond the limits in any site.

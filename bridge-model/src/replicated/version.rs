@@ -26,8 +26,10 @@ impl LogVersion {
     pub const V3: Self = Self(3);
     /// Release 0.4.0.
     pub const V4: Self = Self(4);
+    /// Release 0.5.0.
+    pub const V5: Self = Self(5);
     /// The newest version that this build can apply.
-    pub const NEWEST: Self = Self::V4;
+    pub const NEWEST: Self = Self::V5;
 
     /// Converts a version number from a message. Release 0.1.0 sends no number, so 0 means version 1.
     pub const fn from_wire(number: u32) -> Self {
@@ -131,6 +133,7 @@ fn of_object(object: &Object) -> LogVersion {
         .max(of_rate_limit(object))
         .max(of_port_security(object))
         .max(of_preferred_vids(object))
+        .max(of_vni_ranges(object))
 }
 
 /// Version 2 is needed for `nativeEgress` on a trunk and `dot1qTunnel` on a bridge.
@@ -238,6 +241,11 @@ fn of_port_security(object: &Object) -> LogVersion {
 fn of_preferred_vids(object: &Object) -> LogVersion {
     let is_newer = matches!(object.bare(), Object::Trunk(trunk) if !trunk.preferred.is_empty());
     if is_newer { LogVersion::V3 } else { LogVersion::V1 }
+}
+
+fn of_vni_ranges(object: &Object) -> LogVersion {
+    let is_newer = matches!(object.bare(), Object::Tunnel(tunnel) if !tunnel.vnis.is_empty());
+    if is_newer { LogVersion::V5 } else { LogVersion::V1 }
 }
 
 fn of_flood_groups(object: &Object) -> LogVersion {
@@ -358,6 +366,15 @@ mod tests {
         ] {
             let site = crate::site::parse_objects("test", &format!("{object}, {keys}}}]")).unwrap();
             assert_eq!(of_site(&site), version, "{keys}");
+        }
+    }
+
+    #[test]
+    fn vni_ranges_need_log_version_5() {
+        for (vnis, version) in [("none", LogVersion::V1), ("all", LogVersion::V5)] {
+            let text =
+                format!("tunnels: [{{name: hv, zone: dc, remote: 192.0.2.9, vnis: {vnis}}}]");
+            assert_eq!(of_site(&crate::site::parse_objects("test", &text).unwrap()), version);
         }
     }
 

@@ -11,7 +11,7 @@ use super::values::{self, Errors, keywords, word};
 use crate::text::{Quoted, parse_bool};
 use crate::topology::{
     BfdTimers, ControlPlane, Fragmentation, IpFamily, Route, SendsTo, TunnelDscp, TunnelKind,
-    TunnelZone, UdpChecksum, UnderlayLink, Value as Written, Vtep,
+    TunnelZone, UdpChecksum, UnderlayLink, Value as Written, VniSet, Vtep,
 };
 
 pub(crate) const ADDRESS: Format<IpAddr> = Format {
@@ -121,6 +121,18 @@ pub(crate) const DESTINATION: Format<IpNet> = Format {
         let message =
             format!("{net} has host bits set beyond its prefix length of {}", net.prefix_len());
         values::refuse(errors, node, message, &format!("write {}", net.trunc()))
+    },
+    write: |it| Written::text(it),
+};
+
+pub(crate) const VNIS: Format<VniSet> = Format {
+    holds: r#"VNIs and ranges, such as [5001, "10000-19999"]; all; none"#,
+    read: |errors, node| {
+        let item = |errors: &mut Errors, item: &Node| {
+            let help = "write VNIs and ranges such as \"10000-19999\", or `all`";
+            values::parsed::<VniSet>(errors, item, "VNIs", help)
+        };
+        Some(values::each(errors, &values::items(node), item)?.into_iter().collect())
     },
     write: |it| Written::text(it),
 };

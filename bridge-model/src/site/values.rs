@@ -56,7 +56,7 @@ pub(super) fn scalar<'n>(errors: &mut Errors, node: &'n Node, expected: &str) ->
 }
 
 /// Reads a value through `FromStr`, using its error as the message.
-fn parsed<T: FromStr<Err: fmt::Display>>(
+pub(super) fn parsed<T: FromStr<Err: fmt::Display>>(
     errors: &mut Errors,
     node: &Node,
     expected: &str,

@@ -418,7 +418,7 @@ impl Topology {
         if let Some(tunnel) = self.tunnels.get(&entry.port) {
             let port = ref_to(Kind::Tunnel, &tunnel.name);
             return match entry.vid {
-                _ if !tunnel.bridges.contains(&bridge.name) => {
+                _ if !tunnel.carries(bridge) => {
                     Some(TopologyError::StaticElsewhere { object, port })
                 }
                 Some((vid, _)) => Some(TopologyError::StaticWrongVid { object, port, vid }),

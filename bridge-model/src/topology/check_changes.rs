@@ -78,6 +78,8 @@ fn bridge(index: &Index, before: Option<&Bridge>, after: &Bridge) -> bool {
         before.transparent == after.transparent
             && before.dot1q_tunnel == after.dot1q_tunnel
             && before.vni.is_some() == after.vni.is_some()
+            // Another VNI can move the bridge to other tunnels.
+            && (before.vni == after.vni || !index.has_vni_ranges())
     });
     let is_free = |vni| index.bridges_with_vni(vni).all(|holder| *holder == after.name);
     let has_no_new_group = after.flood_group.is_none()

@@ -10,8 +10,7 @@ use crate::types::Name;
 impl Topology {
     /// The bridges that flood to an external VTEP through their group, rather than by ingress replication.
     pub fn flooded_by_group<'t>(&'t self, tunnel: &'t Tunnel) -> impl Iterator<Item = &'t Bridge> {
-        let bridges = tunnel.bridges.iter().filter_map(|name| self.bridges.get(name));
-        bridges.filter(|bridge| self.joins_group(tunnel, bridge))
+        self.bridges_of_tunnel(tunnel).filter(|bridge| self.joins_group(tunnel, bridge))
     }
 
     /// Whether a tunnel's external VTEP receives a bridge's flooded frames through the bridge's multicast group.

@@ -1,7 +1,7 @@
 //! The source of a tunnel zone's external VTEPs, and the way that those VTEPs address the hosts.
 
 /// The source from which the hosts of a zone learn external VTEPs and their MACs.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ControlPlane {
     /// No controller: VTEPs come from `tunnels`, and MACs are learned from frames.
     #[default]
@@ -15,6 +15,15 @@ pub enum ControlPlane {
 }
 
 impl ControlPlane {
+    /// Whether this controller can add tunnels to a bridge. EVPN cannot choose the VNI.
+    pub const fn can_carry(self, has_vni: bool) -> bool {
+        match self {
+            Self::None => false,
+            Self::Evpn => has_vni,
+            Self::Ovsdb | Self::Api => true,
+        }
+    }
+
     /// The word used in site files.
     pub const fn name(self) -> &'static str {
         match self {

@@ -98,6 +98,11 @@ impl<'a> Touched<'a> {
         bridges.extend(access_ports.values().map(|port| &port.bridge));
         bridges.extend(vlan_links.values().map(|link| &link.bridge));
         bridges.extend(site.tunnels.values().flat_map(|tunnel| &tunnel.bridges));
+        if index.has_vni_ranges() {
+            // Of the bridges that a tunnel selects, only those with a flood group constrain it.
+            let grouped = site.bridges.values().filter(|bridge| bridge.flood_group.is_some());
+            bridges.extend(grouped.map(|bridge| &bridge.name));
+        }
         let bridges = pick(&site.bridges, bridges);
         let index_cache = IndexCache::default();
         Topology { bridges, vlan_links, access_ports, static_macs, index_cache, ..site.clone() }

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use rpds::RedBlackTreeMapSync;
 
 use self::relation::Relation;
-use super::{Binding, LinkKey, StaticKey, Topology, VlanSet};
+use super::{Binding, LinkKey, StaticKey, Topology, VlanSet, VniSet};
 use crate::types::{Name, VlanId, Vni};
 
 /// The reverse references of one site. Every list is sorted. An object is listed even if the object that it refers to
@@ -29,7 +29,10 @@ pub struct Index {
     trunks_by_binding: Relation<Binding, Name>,
     trunks_by_mirror: Relation<Name, Name>,
     lags_by_member: Relation<Binding, Name>,
+    /// The tunnels that name a bridge in `bridges`.
     tunnels_by_bridge: Relation<Name, Name>,
+    /// The `vnis` of the tunnels that have any.
+    vnis_by_tunnel: RedBlackTreeMapSync<Name, VniSet>,
     tunnels_by_zone: Relation<Name, Name>,
     zones_by_host: Relation<Name, Name>,
     bridges_by_vni: Relation<Vni, Name>,
@@ -126,7 +129,7 @@ impl Index {
     pub fn attachment_count(&self, bridge: &Name) -> usize {
         self.ports_by_bridge.count(bridge)
             + self.links_by_bridge.count(bridge)
-            + self.tunnels_by_bridge.count(bridge)
+            + self.tunnels_of_bridge(bridge).count()
     }
 
     /// The trunks of a gateway bridge.
@@ -156,7 +159,26 @@ impl Index {
 
     /// The tunnels that carry a bridge.
     pub fn tunnels_of_bridge(&self, bridge: &Name) -> impl Iterator<Item = &Name> + use<'_> {
-        self.tunnels_by_bridge.of(bridge)
+        let vni = self.has_vni_ranges().then(|| self.site.bridges.get(bridge)?.vni).flatten();
+        let mut named = self.tunnels_by_bridge.of(bridge).peekable();
+        let mut selecting = vni.into_iter().flat_map(|vni| self.tunnels_of_vni(vni)).peekable();
+        std::iter::from_fn(move || {
+            let first = [named.peek(), selecting.peek()].into_iter().flatten().copied().min()?;
+            named.next_if_eq(&first);
+            selecting.next_if_eq(&first);
+            Some(first)
+        })
+    }
+
+    /// The tunnels that have a VNI in `vnis`.
+    pub fn tunnels_of_vni(&self, vni: Vni) -> impl Iterator<Item = &Name> + use<'_> {
+        let tunnels = self.vnis_by_tunnel.iter().filter(move |(_, vnis)| vnis.contains(vni));
+        tunnels.map(|(name, _)| name)
+    }
+
+    /// Whether any tunnel has `vnis`.
+    pub fn has_vni_ranges(&self) -> bool {
+        !self.vnis_by_tunnel.is_empty()
     }
 
     /// The tunnels of a zone.
@@ -217,6 +239,10 @@ impl Index {
         }
         for (name, old, new) in before.tunnels.diff(&site.tunnels) {
             self.tunnels_by_bridge.update((old, new), |tunnel| paired(&tunnel.bridges, name));
+            match new.filter(|tunnel| !tunnel.vnis.is_empty()) {
+                Some(tunnel) => self.vnis_by_tunnel.insert_mut(name.clone(), tunnel.vnis.clone()),
+                None => _ = self.vnis_by_tunnel.remove_mut(name),
+            }
             self.tunnels_by_zone.update((old, new), |tunnel| paired([&tunnel.zone], name));
         }
         for (name, old, new) in before.tunnel_zones.diff(&site.tunnel_zones) {

@@ -38,6 +38,7 @@ mod source_guard;
 mod value;
 mod vlan_list;
 mod vlan_set;
+mod vni_set;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -77,6 +78,7 @@ pub use source_guard::{InvalidSources, SourceGuard};
 pub use value::Value;
 pub use vlan_list::{AllowedVlans, InvalidVlanList};
 pub use vlan_set::VlanSet;
+pub use vni_set::{InvalidVnis, VniSet};
 
 use crate::types::{MacAddr, Name, SegmentId, SharedMap, VlanId};
 

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 
-use super::{ControlPlane, Fragmentation, SendsTo};
+use super::{Bridge, ControlPlane, Fragmentation, SendsTo, Topology, VniSet};
 use crate::site::groups::LINK_ATTACHMENT;
 use crate::site::keys::{Key, site_keys};
 use crate::site::overlay::{
     ADDRESS, BFD, BFD_INTERVAL, BFD_MULTIPLIER, CHECKSUM, CONTROL_PLANE, DESTINATION, DSCP,
     FRAGMENTATION, IP_VERSION, LINK_ADDRESSES, NEXT_HOPS, ROUTES, SENDS_TO, TTL, TUNNEL_KIND,
-    UDP_PORT, UNDERLAY, VTEP,
+    UDP_PORT, UNDERLAY, VNIS, VTEP,
 };
 use crate::site::values::{BOOL, NAME, NAMES, VID};
 use crate::types::{Name, VlanId};
@@ -396,9 +396,12 @@ site_keys! {
         /// tunnel.
         remote: IpAddr => Key::new("remote", ADDRESS)
             .note("See [External VTEPs](../integrate/external-vteps.md).");
-        /// The bridges that it carries, each with a `vni`. Frames of others are dropped as
-        /// vtep_unknown.
+        /// The bridges that it carries by name, each with a `vni`. Frames of a bridge that it does not
+        /// carry are dropped as vtep_unknown.
         bridges: Vec<Name> = Vec::new() => Key::new("bridges", NAMES);
+        /// It also carries every bridge whose `vni` is among these, including bridges that are created
+        /// later.
+        vnis: VniSet = VniSet::default() => Key::new("vnis", VNIS);
         /// BFD with the external VTEP, which then has to run BFD too.
         bfd: Option<BfdTimers> = None => Key::new("bfd", BFD).nested(BfdTimers::keys)
             .note("`{}` turns it on with the defaults.");
@@ -409,5 +412,33 @@ site_keys! {
         /// to all hosts because it does not learn, or to their `anycastVtep`.
         sends_to: SendsTo = SendsTo::One => Key::new("sendsTo", SENDS_TO)
             .note("With `all`, only the DF forwards its frames into an MLAG.");
+    }
+}
+
+impl Tunnel {
+    /// Whether the tunnel carries a bridge, by name or by VNI.
+    pub fn carries(&self, bridge: &Bridge) -> bool {
+        self.selects(bridge) || self.bridges.contains(&bridge.name)
+    }
+
+    /// Whether `vnis` has the VNI of a bridge.
+    pub fn selects(&self, bridge: &Bridge) -> bool {
+        bridge.vni.is_some_and(|vni| self.vnis.contains(vni))
+    }
+}
+
+impl Topology {
+    /// Whether a host is in a zone whose controller is EVPN.
+    pub fn runs_evpn(&self, host: &Name) -> bool {
+        let mut zones = self.tunnel_zones.values();
+        zones.any(|zone| zone.control_plane == ControlPlane::Evpn && zone.hosts.contains(host))
+    }
+
+    /// The bridges of this site that a tunnel carries, each once.
+    pub fn bridges_of_tunnel<'a>(&'a self, tunnel: &'a Tunnel) -> impl Iterator<Item = &'a Bridge> {
+        let named = tunnel.bridges.iter().filter_map(|name| self.bridges.get(name));
+        let candidates = (!tunnel.vnis.is_empty()).then(|| self.bridges.values());
+        let selected = candidates.into_iter().flatten().filter(|bridge| tunnel.selects(bridge));
+        named.filter(|bridge| !tunnel.selects(bridge)).chain(selected)
     }
 }

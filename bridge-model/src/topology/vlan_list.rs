@@ -40,27 +40,33 @@ impl FromStr for AllowedVlans {
             return Ok(Self::Only(set));
         }
         for item in text.split([',', ';']) {
-            add_item(&mut set, item)
-                .ok_or_else(|| InvalidVlanList::Item(item.trim().to_owned()))?;
+            let ranges = parse_ranges(item, |number| VlanId::new(number.try_into().ok()?).ok());
+            let invalid = || InvalidVlanList::Item(item.trim().to_owned());
+            for (first, last) in ranges.ok_or_else(invalid)? {
+                set.insert_range(first, last);
+            }
         }
         if set.is_empty() { Err(InvalidVlanList::Blank) } else { Ok(Self::Only(set)) }
     }
 }
 
-/// Adds the VIDs and ranges of one comma-separated item.
-fn add_item(set: &mut VlanSet, item: &str) -> Option<()> {
+/// Parses the numbers and ascending ranges of one comma-separated item. `valid` converts a number.
+pub(super) fn parse_ranges<T: Copy + Ord>(
+    item: &str,
+    valid: impl Fn(u64) -> Option<T>,
+) -> Option<Vec<(T, T)>> {
     let spaced = item.to_ascii_lowercase().replace(['-', '–'], " to ").replace("..", " to ");
-    let vid = |word: &str| VlanId::new(parse_number(word)?.try_into().ok()?).ok();
-    let mut words = spaced.split_whitespace().peekable();
+    let number = |word: &str| valid(parse_number(word)?);
+    let (mut words, mut ranges) = (spaced.split_whitespace().peekable(), Vec::new());
     while let Some(word) = words.next() {
-        let first = vid(word)?;
-        let last = if words.next_if_eq(&"to").is_some() { vid(words.next()?)? } else { first };
+        let first = number(word)?;
+        let last = if words.next_if_eq(&"to").is_some() { number(words.next()?)? } else { first };
         if last < first {
             return None;
         }
-        set.insert_range(first, last);
+        ranges.push((first, last));
     }
-    Some(())
+    Some(ranges)
 }
 
 #[cfg(test)]

@@ -149,6 +149,9 @@ fn tunnel(index: usize) -> impl Strategy<Value = Tunnel> {
             zone: name(&format!("z{zone}")),
             remote,
             bridges: names(&bridges),
+            vnis: if index == 1 && bridges.len() == 1 { "5001-5002" } else { "none" }
+                .parse()
+                .unwrap(),
             bfd,
             ingress_replication: index == 1,
             sends_to: bridge_model::topology::SendsTo::One,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bridge_model::text::{Quoted, is_keyword};
 use bridge_model::topology::{
     Ageing, BfdTimers, Bridge, ControlPlane, Fragmentation, Host, IpFamily, LinkAttachment, Route,
-    SendsTo, Tunnel, TunnelDscp, TunnelKind, TunnelZone, UdpChecksum, UnderlayLink, Vtep,
+    SendsTo, Tunnel, TunnelDscp, TunnelKind, TunnelZone, UdpChecksum, UnderlayLink, VniSet, Vtep,
 };
 use bridge_model::types::{Name, Vni};
 
@@ -349,6 +349,7 @@ impl From<&Tunnel> for v1::Tunnel {
             zone: tunnel.zone.to_string(),
             remote: tunnel.remote.to_string(),
             bridges: texts(&tunnel.bridges),
+            vnis: (!tunnel.vnis.is_empty()).then(|| tunnel.vnis.to_string()),
             bfd: tunnel.bfd.map(Into::into),
             sends_to: match tunnel.sends_to {
                 SendsTo::One => None,
@@ -360,6 +361,11 @@ impl From<&Tunnel> for v1::Tunnel {
     }
 }
 
+fn vnis(path: &str, text: Option<&str>) -> Read<VniSet> {
+    let Some(text) = text.filter(|text| !text.is_empty()) else { return Ok(VniSet::default()) };
+    text.parse::<VniSet>().map_err(|why| bad(path, &why.to_string()))
+}
+
 /// Converts a tunnel message to the model, with the name `id`.
 pub fn tunnel(path: &str, id: Name, tunnel: &v1::Tunnel) -> Read<Tunnel> {
     let at = |field: &str| format!("{path}.{field}");
@@ -368,6 +374,7 @@ pub fn tunnel(path: &str, id: Name, tunnel: &v1::Tunnel) -> Read<Tunnel> {
         zone: name(&at("zone"), &tunnel.zone)?,
         remote: ip(&at("remote"), &tunnel.remote)?,
         bridges: each(&at("bridges"), &tunnel.bridges, name)?,
+        vnis: vnis(&at("vnis"), tunnel.vnis.as_deref())?,
         bfd: bfd(&at("bfd"), tunnel.bfd.as_ref())?,
         sends_to: sends_to(&at("sends_to"), tunnel.sends_to.unwrap_or(0))?,
         ingress_replication: tunnel.ingress_replication,

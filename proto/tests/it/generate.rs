@@ -364,6 +364,7 @@ fn tunnel() -> impl Strategy<Value = Tunnel> {
             name,
             zone,
             remote,
+            vnis: ["none", "all", "7,10-19"][bridges.len()].parse().unwrap(),
             bridges,
             bfd,
             ingress_replication,

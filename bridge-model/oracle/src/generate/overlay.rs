@@ -6,7 +6,7 @@ use std::time::Duration;
 use bridge_model::topology::{
     AccessPort, Ageing, BfdTimers, Binding, Fragmentation, Host, IpFamily, LinkAttachment,
     NativeEgress, Route, Seed, StaticKey, StaticMac, Topology, TrunkPort, Tunnel, TunnelDscp,
-    TunnelKind, TunnelZone, UdpChecksum, UnderlayLink, Vtep,
+    TunnelKind, TunnelZone, UdpChecksum, UnderlayLink, VniSet, Vtep,
 };
 use bridge_model::types::{Name, Vni};
 
@@ -232,6 +232,7 @@ fn tunnel(random: &mut Random, index: usize) -> Tunnel {
         name: name(&format!("f{index}")),
         zone: name(random.pick(&["z0", "z1"])),
         remote: random.pick(&external).parse().unwrap(),
+        vnis: if index == 1 && bridges.len() == 1 { VniSet::all() } else { VniSet::default() },
         bridges,
         bfd: bfd(random),
         ingress_replication: index == 2,

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use crate::topology::{Bridge, Topology, Tunnel};
+use crate::topology::{Bridge, Topology, Tunnel, VniSet};
 use crate::types::{Name, Vni};
 
 /// A router on an underlay link.
@@ -43,6 +43,13 @@ impl Learned {
                 if let Some(bridge) = merged.to_mut().bridges.get_mut(name) {
                     bridge.vni.get_or_insert(*vni);
                 }
+            }
+            // A VTEP of the site may use a number that the controller chose for another network.
+            let chosen: VniSet =
+                self.vnis.values().copied().filter(|vni| !taken.contains(vni)).collect();
+            for tunnel in site.tunnels.values().filter(|tunnel| !tunnel.vnis.is_empty()) {
+                let tunnel = Tunnel { vnis: tunnel.vnis.difference(&chosen), ..tunnel.clone() };
+                merged.to_mut().tunnels.insert(tunnel.name.clone(), tunnel);
             }
         }
         if !self.tunnels.is_empty() {

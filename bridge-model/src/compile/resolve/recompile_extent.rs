@@ -6,7 +6,7 @@ use super::underlay_paths::Peers;
 use crate::compile::failover::DfRoles;
 use crate::compile::input::{Blocked, HostView, Leases, gateways_of, links_at};
 use crate::compile::numbering::{Domain, Numbering};
-use crate::topology::{LinkKey, Topology, Tunnel, VlanSet};
+use crate::topology::{LinkKey, Topology, Tunnel, VlanSet, VniSet};
 use crate::types::Name;
 
 /// The inputs of a compile.
@@ -69,7 +69,8 @@ impl Extent {
             }
             extent.add_access_ports_of(new.site, peer);
             let tunnel = new.site.tunnels.get(peer).into_iter();
-            extent.bridges.extend(tunnel.flat_map(|tunnel| &tunnel.bridges).cloned());
+            let carried = tunnel.flat_map(|tunnel| new.site.bridges_of_tunnel(tunnel));
+            extent.bridges.extend(carried.map(|bridge| bridge.name.clone()));
         }
         for domain in new.numbering.flushed_since(old.numbering) {
             match domain {
@@ -133,8 +134,10 @@ impl Extent {
             self.bridges.extend(was.into_iter().chain(is).map(|port| port.bridge.clone()));
         }
         for (_, was, is) in old.tunnels.diff(&new.tunnels) {
-            let [before, now]: [BTreeSet<&Name>; 2] =
-                [was, is].map(|one| one.into_iter().flat_map(|one| &one.bridges).collect());
+            let [before, now]: [BTreeSet<&Name>; 2] = [(old, was), (new, is)].map(|(site, one)| {
+                let carried = one.into_iter().flat_map(|one| site.bridges_of_tunnel(one));
+                carried.map(|bridge| &bridge.name).collect()
+            });
             let touched = if is_same_endpoint(was, is) { &before ^ &now } else { &before | &now };
             self.bridges.extend(touched.into_iter().cloned());
         }
@@ -248,6 +251,7 @@ pub(crate) fn has_same_peers(old: Inputs<'_>, site: &Topology, view: &HostView) 
 
 /// Whether two tunnels are equal except for their bridges.
 fn is_same_endpoint(was: Option<&Tunnel>, is: Option<&Tunnel>) -> bool {
-    let bare = |tunnel: &Tunnel| Tunnel { bridges: Vec::new(), ..tunnel.clone() };
+    let bare =
+        |tunnel: &Tunnel| Tunnel { bridges: Vec::new(), vnis: VniSet::default(), ..tunnel.clone() };
     was.map(bare) == is.map(bare)
 }

@@ -161,7 +161,9 @@ impl Rules<'_> {
                 _ => None,
             },
             Check::Tunnel(name) => {
-                site.tunnels.get(name)?.bridges.is_empty().then_some(Problem::TunnelUnused)
+                let tunnel = site.tunnels.get(name)?;
+                (tunnel.bridges.is_empty() && tunnel.vnis.is_empty())
+                    .then_some(Problem::TunnelUnused)
             }
             Check::NativeEgress(name) => {
                 let trunk = site.trunks.get(name)?;
@@ -265,11 +267,7 @@ pub fn unused_seeds(site: &Topology, bridge: &Name) -> Option<Warning> {
 /// Whether a host has a controller that can serve a bridge. An EVPN controller serves only bridges with a VNI
 /// (`has_vni`).
 pub(super) fn is_controlled(site: &Topology, index: &Index, host: &Name, has_vni: bool) -> bool {
-    index.zones_of_host(host).any(|zone| match site.tunnel_zones[zone].control_plane {
-        ControlPlane::None => false,
-        ControlPlane::Evpn => has_vni,
-        ControlPlane::Ovsdb | ControlPlane::Api => true,
-    })
+    index.zones_of_host(host).any(|zone| site.tunnel_zones[zone].control_plane.can_carry(has_vni))
 }
 
 fn without_static(policy: MacPolicy) -> Option<Problem> {

@@ -127,7 +127,7 @@ impl<'a> Search<'a> {
         let mut zones = BTreeSet::new();
         for tunnel in versions(&before.tunnels, &site.tunnels) {
             self.stale.add(Kind::Tunnel, [&tunnel.name]);
-            self.stale.bridges.extend(&tunnel.bridges);
+            self.stale.bridges.extend(site.bridges_of_tunnel(tunnel).map(|bridge| &bridge.name));
             zones.insert(&tunnel.zone);
         }
         let hosts = |zone: Option<&'a TunnelZone>| -> BTreeSet<&Name> {

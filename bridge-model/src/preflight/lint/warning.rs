@@ -155,7 +155,7 @@ impl Warning {
             Problem::FallbackWithoutLacp => "remove `fallback`, or set `lacp: active`",
             Problem::OverLimit(excess) => excess.limit.remedy(),
             Problem::BridgeUnused | Problem::BridgeDeadEnd => {
-                "add an access port or a VLAN link, or remove the bridge"
+                "have a tunnel carry it (`vnis` or `bridges`), add an access port or a VLAN link, or remove the bridge"
             }
             Problem::NoTrunk => "add a trunk that names it as `gatewayBridge`",
             Problem::TagsReachTrunk(_) => {
@@ -193,7 +193,7 @@ impl Warning {
             }
             Problem::OvnPort(_) => "remove `udpPort`",
             Problem::ZoneEmpty | Problem::ZoneOfOne => "add hosts to the zone, or remove it",
-            Problem::TunnelUnused => "add `bridges`, or remove the tunnel",
+            Problem::TunnelUnused => "set `vnis: all` or list `bridges`, or remove the tunnel",
         };
         remedy.to_owned()
     }

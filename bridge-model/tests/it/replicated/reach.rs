@@ -117,6 +117,22 @@ fn limited_credential_puts_no_second_tag_into_a_native_vlan() {
 }
 
 #[test]
+fn limited_credential_enters_a_tunnel_by_vni_only_if_it_owns_the_tunnel() {
+    let tunnel = |keys: &str| {
+        format!(
+            "hosts: [{{name: k, vtep: 192.0.2.2}}]\ntunnelZones: [{{name: dc, kind: vxlan, hosts: [k]}}]\n\
+             tunnels: [{{name: hv, zone: dc, remote: 192.0.2.9, vnis: 100-199{keys}}}]"
+        )
+    };
+    let bridge = |vni: u32| format!("bridges: [{{name: mine, vni: {vni}}}]");
+    for who in [BY_VIDS, "owner=tenant kinds=bridges"] {
+        check(&tunnel(""), who, &bridge(100), "bridges/mine tunnels/hv");
+        check(&tunnel(""), who, &bridge(200), "");
+        check(&tunnel(", owner: tenant"), who, &bridge(100), "");
+    }
+}
+
+#[test]
 fn refusal_names_the_object_at_fault_and_not_its_bridge() {
     let new = |object: String| object + "bridges: [{name: new}]";
     check("{}", BY_VIDS, &new(link("gw", 200, "new")), "vlanLinks/gw/200");

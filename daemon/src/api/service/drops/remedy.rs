@@ -41,7 +41,7 @@ fn unknown_vtep(site: &Topology, here: &Name, source: IpAddr) -> String {
     }
     if let Some(tunnel) = site.tunnels.values().find(|tunnel| tunnel.remote == source) {
         return format!(
-            "The sender is tunnels/{}: add the bridge of the sample's VNI to its `bridges`, and check that this host is in its `zone`.",
+            "The sender is tunnels/{}: add the bridge of the sample's VNI to its `bridges` or `vnis`, and check that this host is in its `zone`.",
             tunnel.name
         );
     }
