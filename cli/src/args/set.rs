@@ -12,6 +12,7 @@ use super::objects::{Subject, subject};
     sluice set accessPorts/p1 admin=down\n  \
     sluice set trunk trunk0 allowed=10,20-30 native=none\n  \
     sluice set trunk trunk0 allowed+=40 allowed-=25\n  \
+    sluice set tunnels/hv-1 bridges+=web\n  \
     sluice set bridges/web description='Web tier' labels.team=netops\n  \
     sluice set vlans 100-199 vni={vid+10000}\n  \
     sluice set accessPorts -l tenant=blue admin=down --confirm 5m")]

@@ -55,6 +55,29 @@ impl Assignment {
         self.path.first().map_or("", String::as_str)
     }
 
+    /// Returns `KEY+=VALUE` or `KEY-=VALUE` as `KEY=VALUE`, and whether it adds. `None` for any other assignment.
+    pub(super) fn without_operator(&self) -> Option<(Self, bool)> {
+        let mut plain = self.clone();
+        let operator = plain.path.last_mut().filter(|_| self.key() != "labels")?.pop()?;
+        matches!(operator, '+' | '-').then_some((plain, operator == '+'))
+    }
+
+    /// Returns the assignment of another value to the same key.
+    pub(super) fn with_value(&self, value: Value) -> Self {
+        Self { path: self.path.clone(), value: Some(value) }
+    }
+
+    /// Returns the assignment of the same value to a key inside this one.
+    pub(super) fn nested(mut self, key: &str) -> Self {
+        self.path.push(key.to_owned());
+        self
+    }
+
+    /// The key and the keys that it is nested in, outermost first.
+    pub(super) fn path(&self) -> &[String] {
+        &self.path
+    }
+
     /// Returns the value if it is a scalar.
     pub(super) fn text(&self) -> Option<&str> {
         self.value.as_ref()?.as_str()
@@ -67,7 +90,8 @@ impl Assignment {
 
     /// Whether the key of a VLAN belongs to its link rather than to its bridge.
     pub(super) fn is_of_link(&self) -> bool {
-        matches!(self.key(), "bridge" | "join" | "innerVid" | "rateLimit" | "sourceGuard")
+        let key = self.key().trim_end_matches(['+', '-']);
+        matches!(key, "bridge" | "join" | "innerVid" | "rateLimit" | "sourceGuard")
     }
 
     /// Returns the API field mask paths for the key.

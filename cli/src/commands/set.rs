@@ -2,7 +2,7 @@
 //!
 //! Each update carries a mask, so concurrent changes to other fields are preserved.
 
-mod allowed;
+mod relative;
 mod vlans;
 
 use std::io::Write;
@@ -16,7 +16,7 @@ use proto::v1::batch_change_request::step::Step;
 use proto::v1::{Resource, UpdateResourceRequest};
 use serde_json::Value;
 
-use self::allowed::{is_relative, resolve_relative};
+use self::relative::{is_relative, resolve_relative};
 use super::assignment::{self, Assignment};
 use super::change::Change;
 use super::{get, subject};
@@ -91,7 +91,7 @@ async fn updates(client: &Client, given: &Set) -> Result<Vec<Update>, Failure> {
             resources.push(get::fetch_or_default(client, object.kind, &object.id).await?);
         }
     }
-    // A selector, `allowed+=` and `allowed-=` depend on what was just read, which a concurrent change may outdate.
+    // A selector, `+=` and `-=` depend on what was just read, which a concurrent change may outdate.
     let is_guarded = given.selector.is_some() || assignments.iter().any(is_relative);
     let update = |read: Resource| {
         let current = get::model(&read)?;
@@ -148,15 +148,7 @@ fn update_mask(assignments: &[Assignment], current: &Object, changed: &Object) -
 
 /// Returns `current` with the assignments applied.
 pub(super) fn assign(current: &Object, assignments: &[Assignment]) -> Result<Object, Failure> {
-    let reference = current.reference();
-    let mut alone = Topology::default();
-    alone.put(current.clone());
-    let mut document: Value = serde_saphyr::from_str(&site::to_yaml(&alone))
-        .map_err(|error| Failure::Encode { format: "JSON", reason: error.to_string() })?;
-    let keys = match document[reference.kind.collection()].take() {
-        Value::Array(mut objects) => objects.pop().unwrap_or_default(),
-        keys => keys,
-    };
+    let (reference, keys) = (current.reference(), keys_of(current)?);
     let changed = assignment::object(reference.kind, keys, assignments).map_err(|errors| {
         let failure = assignment::validation_failure(&reference.to_string(), &errors);
         match errors.iter().find_map(|error| clearing_advice(reference.kind, error)) {
@@ -168,6 +160,18 @@ pub(super) fn assign(current: &Object, assignments: &[Assignment]) -> Result<Obj
         Failure::Usage(format!(
             "`set` cannot change what identifies {reference}: create a new object and delete this one"
         ))
+    })
+}
+
+/// Returns the keys of an object as the site file writes them.
+fn keys_of(object: &Object) -> Result<Value, Failure> {
+    let mut alone = Topology::default();
+    alone.put(object.clone());
+    let mut document: Value = serde_saphyr::from_str(&site::to_yaml(&alone))
+        .map_err(|error| Failure::Encode { format: "JSON", reason: error.to_string() })?;
+    Ok(match document[object.reference().kind.collection()].take() {
+        Value::Array(mut objects) => objects.pop().unwrap_or_default(),
+        keys => keys,
     })
 }
 

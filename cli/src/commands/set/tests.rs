@@ -109,6 +109,52 @@ fn relative_assignments_add_and_remove_allowed_vlans() {
     }
 }
 
+#[test]
+fn relative_assignments_work_on_every_list() {
+    let tunnel = "tunnels: [{name: hv, zone: dc, remote: 192.0.2.9, @}]";
+    let port =
+        "accessPorts: [{name: p, bridge: web, sourceGuard: {dhcpServer: true, addresses: @}}]";
+    let lag = "lags: [{name: l, members: [{host: h, interface: e}@]}]";
+    let host = "hosts: [{name: h, vtep: @}]";
+    for (document, from, typed, to) in [
+        (tunnel, "bridges: [a, b]", &["bridges+=c,a", "bridges-=b"][..], "bridges: [a, c]"),
+        (tunnel, "bridges: [a]", &["bridges-=a", "vnis+=10-19", "vnis-=11"], "vnis: [10, 12-19]"),
+        (port, "[10.0.0.5]", &["sourceGuard+=FD00:0::1"], "[10.0.0.5, 'fd00::1']"),
+        (port, "[10.0.0.5]", &["sourceGuard.addresses-=10.0.0.5/32"], "[]"),
+        (lag, "", &["members+=[{host: h, interface: f}]"], ", {host: h, interface: f}"),
+        (host, "192.0.2.1", &["vtep+=fd00::1"], "[192.0.2.1, 'fd00::1']"),
+        ("trunks: [{name: t, gatewayBridge: gw, preferred: @}]", "[5]", &["preferred+=6"], "5-6"),
+    ] {
+        let [from, to] = [from, to].map(|value| object(&document.replace('@', value)));
+        assert_eq!(set(&from, typed).unwrap(), to, "{typed:?}");
+    }
+}
+
+#[test]
+fn relative_assignment_needs_a_list() {
+    let port = object("accessPorts: [{name: p, bridge: web}]");
+    for (typed, words) in [
+        ("bridge+=db", "holds no list"),
+        ("sourceGuard+=10.0.0.5", "there is no source guard"),
+        ("bridges+=db", "has no key"),
+    ] {
+        let failure = set(&port, &[typed]).unwrap_err().to_string();
+        assert!(failure.contains(words), "{failure}");
+    }
+}
+
+#[test]
+fn removing_a_name_that_a_tunnel_carries_by_vni_is_refused() {
+    let text = "bridges: [{name: web, vni: 7}]\ntunnels: [{name: hv, zone: dc, remote: 192.0.2.9, vnis: all}]";
+    let site = site::parse_objects("test", text).unwrap();
+    let (tunnel, typed) =
+        (Object::Tunnel(site.tunnels["hv"].clone()), Assignment::parse("bridges-=web"));
+
+    let failure = resolve_relative(&site, &tunnel, vec![typed.unwrap()]).unwrap_err();
+
+    assert!(failure.to_string().contains("`vnis-=7`"), "{failure}");
+}
+
 const LINKED: &str = "\
 hosts: [{name: h, underlay: [{interface: e, vlan: 40, addresses: 192.0.2.1/24}]}]
 gatewayBridges: [{name: gw}]

@@ -7,7 +7,7 @@ use bridge_model::topology::{Kind, ObjectRef, Selector, Topology, VlanLink};
 
 use super::super::assignment::{Assignment, for_vid};
 use super::super::subject;
-use super::{Update, assign};
+use super::{Update, assign, resolve_relative};
 use crate::failure::Failure;
 
 /// Returns the updates of the VLANs that are in `list` and match `selector`.
@@ -52,6 +52,7 @@ pub(super) fn updates(
                     "{object} does not exist\n  create it with `sluice create {object}`"
                 ),
             })?;
+            let assignments = resolve_relative(site, &current, assignments)?;
             let changed = assign(&current, &assignments)?;
             if updates.get(&object).is_some_and(|(_, earlier)| *earlier != changed) {
                 return Err(Failure::Usage(format!(
