@@ -1,11 +1,18 @@
-//! Predicts what a change does to the VLANs that are in service: which stop, move or lose their backup.
+//! Predicts what a change does to the VLANs that are in service: which stop, lose a peer, move or lose their backup.
+
+mod peers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use self::peers::Overlay;
 use crate::election;
-use crate::topology::{Binding, LinkKey, Topology, TrunkPort, VlanLink, VlanSet};
+use crate::text::abridge;
+use crate::topology::{Binding, Kind, LinkKey, ObjectRef, Topology, TrunkPort, VlanLink, VlanSet};
 use crate::types::Name;
+
+/// Maximum number of peers that an effect names in its text.
+const NAMED_PEERS: usize = 4;
 
 /// What is known of one gateway. Whatever is unknown is assumed to work.
 #[derive(Clone, Debug, Default)]
@@ -26,6 +33,8 @@ pub enum Outcome {
     ChangesBridge,
     /// Its bridge loses its VNI, or a gateway its last tunnel zone.
     LosesTunnels,
+    /// A gateway no longer reaches these hosts, external VTEPs, or VTEPs of a zone's controller.
+    LosesPeers(BTreeSet<ObjectRef>),
     /// Another trunk or host takes it over from this one.
     Moves {
         trunk: Name,
@@ -52,6 +61,13 @@ impl fmt::Display for Effect {
             Outcome::Stops => write!(f, "stops {vlans}"),
             Outcome::ChangesBridge => write!(f, "leads {vlans} into another bridge"),
             Outcome::LosesTunnels => write!(f, "cuts {vlans} off from the tunnels"),
+            Outcome::LosesPeers(peers) => {
+                let names = peers.iter().map(|peer| match peer.kind {
+                    Kind::TunnelZone => format!("the VTEPs of {}", peer.id),
+                    _ => peer.id.clone(),
+                });
+                write!(f, "cuts {vlans} off from {}", abridge(names, NAMED_PEERS))
+            }
             Outcome::Moves { trunk, host } => write!(f, "moves {vlans} off {trunk} on {host}"),
             Outcome::LosesBackup => write!(f, "leaves {vlans} without a backup"),
         }?;
@@ -69,14 +85,18 @@ pub fn links_at_risk(before: &Topology, after: &Topology) -> BTreeSet<LinkKey> {
         || before.lags != after.lags
         || before.gateway_bridges != after.gateway_bridges
         || before.tunnel_zones != after.tunnel_zones
+        || before.hosts.diff(&after.hosts).into_iter().any(|(_, old, _)| old.is_some())
     {
         return before.vlan_links.keys().cloned().collect();
     }
     let index = before.index();
     let links = before.vlan_links.diff(&after.vlan_links).into_iter();
     let links = links.filter_map(|(key, old, _)| old.map(|_| key));
-    let bridges = before.bridges.diff(&after.bridges).into_iter();
-    links.chain(bridges.flat_map(|(name, ..)| index.links_of_bridge(name))).cloned().collect()
+    let tunnels = before.tunnels.diff(&after.tunnels).into_iter().filter_map(|(_, old, _)| old);
+    let carried = tunnels.flat_map(|tunnel| before.bridges_of_tunnel(tunnel)).map(|it| &it.name);
+    let changed = before.bridges.diff(&after.bridges).into_iter().map(|(name, ..)| name);
+    let bridges: BTreeSet<&Name> = changed.chain(carried).collect();
+    links.chain(bridges.into_iter().flat_map(|name| index.links_of_bridge(name))).cloned().collect()
 }
 
 /// Returns the effects on `links`, the worst first.
@@ -133,6 +153,11 @@ fn outcomes(
         |host: &Name| old.zoned.contains(host) && (loses_vni || !new.zoned.contains(host));
     if has.iter().any(|path| loses_tunnels(path.host)) {
         outcomes.push(Outcome::LosesTunnels);
+    } else {
+        let hosts: BTreeSet<&Name> = has.iter().map(|path| path.host).collect();
+        let lost = |host| old.overlay.lost_peers(&new.overlay, host, &link.bridge);
+        let peers: BTreeSet<_> = hosts.into_iter().flat_map(lost).collect();
+        outcomes.extend((!peers.is_empty()).then_some(Outcome::LosesPeers(peers)));
     }
     let forwards = |host: &&Name| {
         let vids = gateways.get(*host).and_then(|it| it.forwarding.get(&key.gateway_bridge));
@@ -168,6 +193,7 @@ struct Paths<'a> {
     by_gateway_bridge: BTreeMap<&'a Name, Vec<Path<'a>>>,
     /// The hosts that are in a tunnel zone.
     zoned: BTreeSet<&'a Name>,
+    overlay: Overlay<'a>,
 }
 
 impl<'a> Paths<'a> {
@@ -188,7 +214,7 @@ impl<'a> Paths<'a> {
             }
         }
         let zoned = site.tunnel_zones.values().flat_map(|zone| &zone.hosts).collect();
-        Self { site, by_gateway_bridge, zoned }
+        Self { site, by_gateway_bridge, zoned, overlay: Overlay::of(site) }
     }
 
     fn of_link(&self, key: &LinkKey) -> Vec<Path<'a>> {

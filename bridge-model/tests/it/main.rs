@@ -8,6 +8,8 @@ mod distribution;
 #[cfg(test)]
 mod overlay_sites;
 #[cfg(test)]
+mod plans;
+#[cfg(test)]
 mod port_modes;
 #[cfg(test)]
 mod replicated;

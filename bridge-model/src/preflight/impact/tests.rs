@@ -11,7 +11,12 @@ vlans: [{vid: 10, vni: 1}, {vid: 20, vni: 2}]";
 
 /// Checks the effects of an edit of the site. Host `a` forwards VLAN 10 and has a link on `up`; `b` forwards VLAN 20.
 #[track_caller]
-fn check(up: &str, (old, new): (&str, &str), expected: &[&str]) {
+fn check(up: &str, edit: (&str, &str), expected: &[&str]) {
+    check_site(SITE, up, edit, expected);
+}
+
+#[track_caller]
+fn check_site(site: &str, up: &str, (old, new): (&str, &str), expected: &[&str]) {
     let name = |text: &str| text.parse::<Name>().unwrap();
     let gateway = |interface, vid| {
         let mut vids = VlanSet::default();
@@ -23,8 +28,8 @@ fn check(up: &str, (old, new): (&str, &str), expected: &[&str]) {
         }
     };
     let gateways = [(name("a"), gateway(up, 10)), (name("b"), gateway("e", 20))].into();
-    let before = parse_objects("test", SITE).unwrap();
-    let after = parse_objects("test", &SITE.replace(old, new)).unwrap();
+    let before = parse_objects("test", site).unwrap();
+    let after = parse_objects("test", &site.replace(old, new)).unwrap();
     assert_ne!(before, after);
     let found = effects((&before, &after), &links_at_risk(&before, &after), &gateways);
     assert_eq!(found.iter().map(ToString::to_string).collect::<Vec<_>>(), expected);
@@ -59,4 +64,26 @@ fn harmless_change_has_no_effect() {
     check("e", ("vni: 2}", "vni: 2, ageing: 60}, {vid: 30}"), &[]);
     check("e", ("t-b,", "t-b, lldp: false,"), &[]);
     check("other", ("t-a,", "t-a, admin: down,"), &[]);
+}
+
+#[test]
+fn plan_names_the_peers_that_a_vlan_is_cut_off_from() {
+    let site = SITE.replace("[a, b]", "[a, b, c]")
+        + "
+hosts: [{name: a, vtep: 192.0.2.1, underlay: [{interface: u, addresses: 192.0.2.1/24}]}]
+accessPorts: [{name: p, bridge: vlan20, host: c, interface: vm}]
+tunnels:
+- {name: hv-1, zone: dc, remote: 192.0.2.11, bridges: [vlan10]}
+- {name: hv-2, zone: dc, remote: 192.0.2.12, vnis: 1-9}";
+    let cut =
+        |site: &str, edit, text: &str| check_site(site, "e", edit, &[&format!("cuts {text}")]);
+    cut(&site, ("vni: 1}", "vni: 3}"), "VLAN 10 of gw off from hv-1, hv-2 (2 MACs active)");
+    cut(&site, ("[vlan10]", "[]"), "VLAN 10 of gw off from hv-1 (2 MACs active)");
+    cut(&site, ("1-9", "1"), "VLAN 20 of gw off from hv-2 (1 MAC active)");
+    cut(&site, ("[a, b, c]", "[a, b]"), "VLAN 20 of gw off from c (1 MAC active)");
+    let evpn = site.replace("vxlan", "vxlan, controlPlane: evpn").replace("1-9", "none");
+    cut(&evpn, ("vni: 2}", "vni: 3}"), "VLAN 20 of gw off from the VTEPs of dc (1 MAC active)");
+    for harmless in [("hv-1", "hv-9"), ("bridges: [vlan10]", "vnis: all"), ("host: c", "host: a")] {
+        check_site(&site, "e", harmless, &[]);
+    }
 }

@@ -102,7 +102,7 @@ fn to_wire(effect: &Effect) -> v1::TrafficEffect {
     let kind = match effect.outcome {
         Outcome::Stops => Kind::Stops,
         Outcome::ChangesBridge => Kind::ChangesBridge,
-        Outcome::LosesTunnels => Kind::LosesTunnels,
+        Outcome::LosesTunnels | Outcome::LosesPeers(_) => Kind::LosesTunnels,
         Outcome::Moves { .. } => Kind::Moves,
         Outcome::LosesBackup => Kind::LosesBackup,
     };
@@ -112,6 +112,10 @@ fn to_wire(effect: &Effect) -> v1::TrafficEffect {
         vids: resource::ranges(&effect.vids),
         active_macs: effect.macs,
         text: effect.to_string(),
+        peers: match &effect.outcome {
+            Outcome::LosesPeers(peers) => peers.iter().map(ToString::to_string).collect(),
+            _ => Vec::new(),
+        },
     }
 }
 
