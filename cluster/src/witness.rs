@@ -21,6 +21,7 @@ use bridge_model::topology::{ObjectRef, Topology, VlanSet};
 use bridge_model::types::{Name, Revision};
 use clap::Parser;
 use cluster_raft::node::Timing;
+use failover::coverage::VlanCondition;
 use parking_lot::Mutex;
 use proto::failure::Failure;
 use proto::v1::{self, ErrorReason};
@@ -228,7 +229,11 @@ impl LocalHost for Witness {
     fn conditions(&self) -> Vec<v1::Condition> {
         let all = self.cluster.coverage().conditions().into_iter();
         let faults = all.filter(|one| one.reason.severity() > Severity::Info);
-        faults.map(|one| condition(one.reason, one.object(), one.message)).collect()
+        let to_wire = |one: VlanCondition| {
+            let general = condition(one.reason, one.object(), one.message);
+            v1::Condition { remedy: one.remedy.unwrap_or(general.remedy), ..general }
+        };
+        faults.map(to_wire).collect()
     }
 
     fn conditions_of(&self, objects: &[ObjectRef]) -> Vec<v1::Condition> {

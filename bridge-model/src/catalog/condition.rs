@@ -130,7 +130,7 @@ conditions! {
         details: "Typical causes are a gateway that has lost its state folder, a cloned disk, and hosts that return after their cluster was founded anew. Both gateways report the condition.";
     NoLeader = "NO_LEADER", Error,
         meaning: "The cluster has no leader, because a majority of the voters cannot reach each other.",
-        effect: "Changes are refused until there is a leader. Forwarding continues unless LEASE_LOST, VLANS_WAITING or VLANS_DOWN is also reported.",
+        effect: "Changes are refused until there is a leader. VLANs stop only if the leases are lost too.",
         remedy: "See `sluice cluster status`. Start the missing members, or repair the network between them. If they stay down and VLANs have stopped, run `sluice cluster forward-alone` on the surviving gateway.",
         details: "The condition is raised after three seconds, which is longer than an election takes. A standalone host has a leader as long as it can use its store.";
     LeaseLost = "LEASE_LOST", Error,
@@ -139,9 +139,9 @@ conditions! {
         remedy: "See `sluice cluster status`. Start the missing members, and allow UDP between them on the cluster port. If they stay down, run `sluice cluster forward-alone` on the surviving gateway.",
         details: "A gateway that needs a lease reports this after three seconds without one, and shows for how long. Any host that cannot reach a majority of the arbiters also reports this.";
     VlansDown = "VLANS_DOWN", Error,
-        meaning: "Some linked VLANs have no forwarder, or its switch port does not pass them, or a change has left them on no trunk.",
+        meaning: "Some linked VLANs have no forwarder, or its switch port does not pass them, or a change has left them on no trunk or taken their last external VTEP away.",
         effect: "No frame passes between these VLANs and their bridges. In mode `mlag` known unicast may still pass.",
-        remedy: "Repair what the message names; `sluice status --all-hosts` adds the other hosts' faults. If no trunk carries the VLANs, add them to a trunk's `allowed`, or run `sluice undo` if the last change removed them. If the VLANs are no longer needed, delete their links or set `admin: down` on their bridges.",
+        remedy: "Repair what the message names; `sluice status --all-hosts` adds the other hosts' faults. Run `sluice undo` if the last change took the VLANs from their trunks or tunnels. If the VLANs are no longer needed, delete their links or set `admin: down` on their bridges.",
         details: "Every member raises this after three seconds, plus what the lease exceeds 20 ms by. A VLAN that is administratively down or has never had a trunk does not count. See \"Which VLANs are forwarded\" in docs/operate/monitoring.md.";
     VlansDuplicated = "VLANS_DUPLICATED", Error,
         meaning: "Several gateways of the site forward the same VLANs.",
@@ -179,9 +179,9 @@ conditions! {
         remedy: "Check the switch port: its VLANs, spanning tree state, ACLs and error counters, and both fibres. The trunk returns by itself when probes pass.",
         details: "In mode `stp-transparent` it means that no trunk of the host forwards, as is normal while the switches listen after a start. See docs/redundancy/trunk-probes.md.";
     LoopCut = "LOOP_CUT", Error,
-        meaning: "Loop detection found that frames sent on one port or VLAN come back on another, and has blocked one of the two.",
+        meaning: "Loop detection found that frames sent on one port or VLAN come back on another or through a tunnel, and has blocked one end.",
         effect: "The VLAN on this trunk, or this access port, carries no traffic. The other end of the loop and all other VLANs keep forwarding.",
-        remedy: "Remove the second path between the two ports that the message names: a cable, a bridge, or a VLAN on a switch port. The block expires by itself; `admin: down` and then `up` on the port clears it at once.";
+        remedy: "Remove the second path between the two ends that the message names: a cable, a bridge, a VLAN on a switch port, or another gateway. The block expires by itself; `admin: down` and then `up` on the port clears it at once.";
     ReuseWaiting = "REUSE_WAITING", Error,
         meaning: "A VNI or VLAN has moved to another bridge, and the named host is not known to have applied that change. Or one of the two hosts runs the site of a cluster that was replaced.",
         effect: "This host exchanges no frames with it in the bridge that took the VNI or lost the VLAN. If it forwards that VLAN, the VLAN does not reach its new bridge.",
@@ -374,6 +374,16 @@ conditions! {
         effect: "If the message names one trunk, another forwards the VLAN. If it names both, nothing moves, and the VLAN may be cut off.",
         remedy: "Allow the VLAN on the switch port and on the links between the switches, or leave it out of the trunk's `allowed` list.",
         details: "The message names one trunk if another receives frames in the VLAN, and otherwise both. See docs/redundancy/trunk-probes.md.";
+    StaleVni = "STALE_VNI", Warning,
+        meaning: "An external VTEP sends a VNI that a bridge had before a change, and that no bridge has now.",
+        effect: "Its frames are dropped as `vni_unknown`, so the end hosts behind it are cut off from that bridge.",
+        remedy: "Run `sluice undo` if the change was a slip. Otherwise give the VTEP the new VNI (for Linux, see `sluice fabric linux`), move its guests there, and delete the former VNI.",
+        details: "The condition clears a minute after the last such frame. A VNI counts for as long as the change is in the history.";
+    VlanReflects = "VLAN_REFLECTS", Warning,
+        meaning: "Loop probes come back on the VLAN and trunk that they were sent on.",
+        effect: "Flooded frames come back too, so end hosts in the overlay get them twice and their MACs flap. Nothing is blocked, because one end host can cause this.",
+        remedy: "Look on the switch for the port on which the gateway's MAC is learned, and remove the loop or the reflecting end host there.",
+        details: "The condition clears five seconds after the last probe has come back.";
     PvidInconsistent = "PVID_INCONSISTENT", Warning,
         meaning: "PVST+ frames arrive on a trunk in a different VLAN than they were sent in, so the two VLANs are joined.",
         effect: "Frames of one VLAN leak into the other, and spanning tree protects neither VLAN.",
@@ -456,7 +466,7 @@ conditions! {
     SingleFailure = "SINGLE_FAILURE", Info,
         meaning: "A VLAN has a single point of failure: the loss of one host, one trunk, one arbiter or one network of the heartbeats would stop it.",
         effect: "None yet.",
-        remedy: "If a gateway has just started, wait a few seconds. Otherwise repair what the message names as the cause of `no backup`: add the VLANs to that trunk's `allowed` or switch port, or bring back what is down or drained. Without such a trunk, add one on another gateway. For a second heartbeat path, put the gateways into one tunnel zone.",
+        remedy: "Bring back the host, trunk or arbiter that is missing. For a second heartbeat path, put the gateways into one tunnel zone. If a gateway has just started, wait a few seconds.",
         details: "The message names the VLANs and the failure. A host that is drained or silent, or whose trunks do not pass the VLAN, does not count as a second path. The condition is not raised in a cluster with only one gateway.";
     TrunkUnmonitored = "TRUNK_UNMONITORED", Info,
         meaning: "Trunks that could replace each other are checked only for carrier: a host has several, and they have neither trunk probes nor LACP.",

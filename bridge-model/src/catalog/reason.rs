@@ -219,8 +219,8 @@ drop_reasons! {
         "The destination MAC is behind the port on which the frame arrived.",
         "Usually nothing: the neighbour delivers such frames itself. A high rate means that a switch has aged the address out.";
     SplitHorizon = "split_horizon", Forward, Expected,
-        "The only way out is another trunk of the same Ethernet segment, and a frame never returns to the segment that it came from.",
-        "Usually nothing. A high rate means that the trunks of this gateway bridge lead to different networks: use `stp-transparent` with transit.";
+        "The only way out leads back to where the frame came from: from a tunnel into another tunnel, or from a trunk to another trunk of the same Ethernet segment.",
+        "Nothing on a tunnel: a VTEP floods to every gateway, and only one forwards. On a trunk, a high rate means that the trunks lead to different networks: use `stp-transparent` with transit.";
     MlagCopy = "mlag_copy", Forward, Expected,
         "An external VTEP flooded this unicast frame to several gateways of an MLAG, and another copy was forwarded.",
         "Nothing. The VTEP floods until the destination sends a frame to it.";

@@ -17,8 +17,8 @@ use proto::v1::condition::Severity;
 use proto::v1::resource::Spec;
 use proto::v1::{
     AdminState, BfdTimers, ExportRequest, GetResourceRequest, Host, ListResourcesRequest,
-    ListResourcesResponse, MacLimit, RateLimit, Resource, ResourceStatus, Trunk, TunnelZone, host,
-    mac_limit, tunnel_zone,
+    ListResourcesResponse, MacLimit, RateLimit, Resource, ResourceStatus, Trunk, Tunnel,
+    TunnelZone, host, mac_limit, tunnel_zone,
 };
 
 use super::apply::as_json;
@@ -308,6 +308,10 @@ fn table(kind: Kind, resources: &[Resource], format: Format) -> Table {
     let mut all = headings(kind).to_vec();
     let has_owners = resources.iter().any(|resource| !resource.owner.is_empty());
     all.extend(has_owners.then_some("OWNER"));
+    let has_security = resources.iter().any(|resource| {
+        matches!(&resource.spec, Some(Spec::AccessPort(port)) if port.isolated() || port.source_guard.is_some())
+    });
+    all.extend(has_security.then_some(["SOURCE GUARD", "ISOLATED"]).into_iter().flatten());
     all.push("PROGRAMMED");
     if kind == Kind::VlanLink {
         all.extend(["READY", "FORWARDER", "VNI"]);
@@ -327,6 +331,9 @@ fn table(kind: Kind, resources: &[Resource], format: Format) -> Table {
         cells.extend(resource.spec.as_ref().map(|spec| cells_of(spec, mtu)).unwrap_or_default());
         cells.resize(headings(kind).len(), String::new());
         cells.extend(has_owners.then(|| resource.owner.clone()));
+        if let Some(Spec::AccessPort(port)) = resource.spec.as_ref().filter(|_| has_security) {
+            cells.extend([source_guard(port), yes_no(port.isolated()).to_owned()]);
+        }
         cells.push(status.map(programmed).unwrap_or_default());
         if kind == Kind::VlanLink {
             cells.extend(ready::cells(status.and_then(|status| status.readiness.as_ref())));
@@ -343,6 +350,17 @@ fn table(kind: Kind, resources: &[Resource], format: Format) -> Table {
         table.row(cells);
     }
     table
+}
+
+fn source_guard(port: &proto::v1::AccessPort) -> String {
+    match port.source_guard.as_ref().map(|guard| guard.addresses.as_slice()) {
+        None => "off".to_owned(),
+        Some([]) => "link-local".to_owned(),
+        Some([first, second, rest @ ..]) if !rest.is_empty() => {
+            format!("{first},{second},+{}", rest.len())
+        }
+        Some(addresses) => addresses.join(","),
+    }
 }
 
 /// Formats the ingress and egress limit, for the kinds that have them.
@@ -441,13 +459,20 @@ fn cells_of(spec: &Spec, effective_mtu: Option<u32>) -> Vec<String> {
         Spec::Tunnel(tunnel) => vec![
             tunnel.zone.clone(),
             tunnel.remote.clone(),
-            tunnel.bridges.join(","),
+            carried(tunnel),
             bfd(tunnel.bfd.as_ref()),
         ],
         Spec::Failover(timers) => {
             vec![exact_span(timers.heartbeat_interval.as_ref()), timers.multiplier.to_string()]
         }
     }
+}
+
+/// Formats the bridges that a tunnel selects by VNI, and those that it names.
+fn carried(tunnel: &Tunnel) -> String {
+    let selected = tunnel.vnis.iter().map(|vnis| format!("vnis={vnis}"));
+    let named = (!tunnel.bridges.is_empty()).then(|| tunnel.bridges.join(","));
+    selected.chain(named).collect::<Vec<_>>().join("+")
 }
 
 fn trunk_cells(trunk: &Trunk) -> Vec<String> {

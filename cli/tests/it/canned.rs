@@ -114,6 +114,7 @@ pub(crate) fn degraded_status() -> Status {
             state: "no-backup".to_owned(),
             total: 2,
             passing: 2,
+            leading_nowhere: 0,
             verdicts: Vec::new(),
         }),
         ports: Some(PortCount { total: 3, up: 2 }),

@@ -65,6 +65,7 @@ impl Surveyor {
             v1::LinkReadiness {
                 verdict: verdict.map_or("", |one| one.state.word()).to_owned(),
                 observed: verdict.is_some_and(VlanVerdict::is_observed),
+                leads_nowhere: verdict.is_some_and(VlanVerdict::leads_nowhere),
                 ..messages::to_wire(&link.key, survey.readiness(link))
             }
         });

@@ -29,12 +29,14 @@ pub fn site_verdict(coverage: &Coverage) -> Option<v1::SiteVerdict> {
         state: one.state.word().to_owned(),
         observed: one.is_observed(),
         cause: one.cause(),
+        leads_nowhere: one.leads_nowhere(),
     };
     Some(v1::SiteVerdict {
         state: coverage.worst()?.word().to_owned(),
         summary: coverage.summary(),
         total: coverage.count(|_| true).try_into().unwrap_or(u32::MAX),
         passing: coverage.count(|one| one.state.passes()).try_into().unwrap_or(u32::MAX),
+        leading_nowhere: coverage.count(VlanVerdict::leads_nowhere).try_into().unwrap_or(u32::MAX),
         verdicts: coverage.by_cause().iter().map(to_wire).collect(),
     })
 }

@@ -332,7 +332,7 @@ const FAMILIES: &[Family] = &[
         "sluice_vlans_assumed",
         &["gateway_bridge"],
         "Linked VLANs that count as passing although no probe shows it.",
-        |sample, out| sample.count_vlans(out, |one| one.state.passes() && !one.is_observed()),
+        |sample, out| sample.count_vlans(out, |one| one.state.passes() && !one.are_legs_observed()),
     ),
     Family::gauge(
         "sluice_heartbeat_gap_max_seconds",

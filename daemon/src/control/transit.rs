@@ -131,7 +131,8 @@ impl Control {
         let (prober, transit) = (&self.trunk_probes.prober, &self.transit.machine);
         let trunks = prober.problems().into_iter().map(|(trunk, trouble)| {
             let object = ObjectRef::new(Kind::Trunk, trunk).to_string();
-            Condition::new(trouble.reason(), object, trouble.to_string())
+            let condition = Condition::new(trouble.reason(), object, trouble.to_string());
+            Condition { effect: trouble.effect(), ..condition }
         });
         let wires = transit.problems().map(|(gateway, why)| {
             Condition::new(

@@ -23,6 +23,8 @@ pub struct Condition {
     pub message: String,
     /// The condition's age, if its source knows it. Otherwise it is measured from the first sighting.
     pub age: Option<Duration>,
+    /// An effect that is more specific than the reason's default.
+    pub effect: Option<&'static str>,
     /// A remedy that is more specific than the reason's default.
     pub remedy: Option<String>,
     /// The root-cause condition that explains this one.
@@ -47,6 +49,7 @@ impl Condition {
             object,
             message,
             age: None,
+            effect: None,
             remedy: None,
             cause: None,
             cause_host: None,

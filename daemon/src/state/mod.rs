@@ -24,6 +24,7 @@ pub mod takeovers;
 #[cfg(test)]
 pub(crate) mod testing;
 pub mod timings;
+pub mod tunnel_packet;
 pub mod workers;
 
 use std::collections::BTreeMap;

@@ -29,13 +29,21 @@ pub(super) fn conditions(observed: &Observed, dead: &BTreeSet<&Name>, list: &mut
     let leaderless = view.leaderless.filter(election).filter(|_| !storage::hides_leader(view));
     if leaderless.is_some() {
         let condition = Condition::new(Reason::NoLeader, HOST, "the cluster has no leader");
-        list.push(Condition { age: leaderless, ..condition });
+        let (effect, remedy) = (Some(no_leader_effect(view)), no_leader_remedy(view));
+        list.push(Condition { age: leaderless, effect, remedy, ..condition });
     }
     if has_lost_lease(view) {
         let condition = Condition::new(Reason::LeaseLost, HOST, lease_lost(view));
         list.push(Condition { age: view.unleased, ..condition });
     }
     storage::conditions(view, list);
+    for found in observed.coverage.conditions() {
+        // Without a lease forwarding has already stopped, so omit single-failure warnings.
+        if found.reason != Reason::SingleFailure || !has_lost_lease(view) {
+            let condition = Condition::new(found.reason, found.object(), found.message);
+            list.push(Condition { remedy: found.remedy, ..condition });
+        }
+    }
     let mut add = |reason, object: &str, message: String| {
         list.push(Condition::new(reason, object, message));
     };
@@ -44,12 +52,6 @@ pub(super) fn conditions(observed: &Observed, dead: &BTreeSet<&Name>, list: &mut
     }
     if let Some(error) = &view.store_error {
         add(Reason::StoreUnavailable, HOST, error.clone());
-    }
-    for found in observed.coverage.conditions() {
-        // Without a lease forwarding has already stopped, so omit single-failure warnings.
-        if found.reason != Reason::SingleFailure || !has_lost_lease(view) {
-            add(found.reason, &found.object(), found.message);
-        }
     }
     for (host, by, age) in &view.drained {
         add(
@@ -93,6 +95,22 @@ pub(super) fn conditions(observed: &Observed, dead: &BTreeSet<&Name>, list: &mut
             ..Condition::new(reason, format!("members/{member}"), message)
         });
     }
+}
+
+fn no_leader_effect(view: &ClusterView) -> &'static str {
+    if has_lost_lease(view) {
+        "Every VLAN that needs a lease has stopped on this host, and changes are refused."
+    } else {
+        "Changes are refused until there is a leader."
+    }
+}
+
+fn no_leader_remedy(view: &ClusterView) -> Option<String> {
+    let absent = if view.lost_arbiters.is_empty() { &view.silent } else { &view.lost_arbiters };
+    let names = Some(abridge(absent, 4)).filter(|names| !names.is_empty())?;
+    let alone = ". If the other gateways are off and stay off, run `sluice cluster forward-alone` on the surviving one";
+    let alone = if has_lost_lease(view) { alone } else { "" };
+    Some(format!("Start {names}, or repair the network between the members{alone}."))
 }
 
 /// Returns the remedy for a silent gateway whose VLANs all pass on others.
@@ -181,6 +199,27 @@ mod tests {
     }
 
     #[test]
+    fn no_leader_says_whether_vlans_have_stopped() {
+        let absent = || vec!["gw-a".parse().unwrap(), "w1".parse().unwrap()];
+        for (lost_arbiters, has_stopped) in [(absent(), true), (Vec::new(), false)] {
+            let leaderless = Some(Duration::from_secs(60));
+            let cluster = ClusterView {
+                leaderless,
+                silent: absent(),
+                lost_arbiters,
+                ..ClusterView::default()
+            };
+            let mut list = Vec::new();
+            conditions(&Observed { cluster, ..Observed::default() }, &BTreeSet::new(), &mut list);
+
+            let remedy = list[0].remedy.as_ref().unwrap();
+            assert!(remedy.starts_with("Start gw-a, w1,"), "{remedy}");
+            assert_eq!(remedy.contains("forward-alone"), has_stopped);
+            assert_eq!(list[0].effect.unwrap().contains("has stopped"), has_stopped);
+        }
+    }
+
+    #[test]
     fn each_cluster_fault_raises_its_condition() {
         let minute = Duration::from_secs(60);
         let cluster = ClusterView {
@@ -236,6 +275,7 @@ mod tests {
             gateway: "gw".parse().unwrap(),
             vids: VlanSet::all(),
             state: VlanState::NoBackup,
+            far_side: failover::coverage::FarSide::Inside,
             legs: Vec::new(),
             risks: vec!["host gw-a fails".to_owned()],
         }];

@@ -141,7 +141,14 @@ trunks: [{name: t-gw-a, gatewayBridge: gw, host: gw-a, interface: eth1}]
         let state =
             if legs.iter().any(Leg::passes) { VlanState::NoBackup } else { VlanState::Down };
         let (gateway, vids) = ("gw".parse().unwrap(), VlanSet::all());
-        let verdicts = vec![VlanVerdict { gateway, vids, state, legs, risks: Vec::new() }];
+        let verdicts = vec![VlanVerdict {
+            gateway,
+            vids,
+            state,
+            far_side: failover::coverage::FarSide::Inside,
+            legs,
+            risks: Vec::new(),
+        }];
         let coverage = &Coverage { verdicts, ..Coverage::default() };
         let site = &testing::shared(SITE, &["up0", "up1", "eth1"]).site();
         let mut list: Vec<_> =

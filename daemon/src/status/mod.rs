@@ -3,7 +3,6 @@
 mod causes;
 pub mod certificates;
 mod cluster;
-mod groups;
 mod impact;
 mod lags;
 mod nics;
@@ -12,6 +11,7 @@ mod port_limits;
 mod site;
 mod storage;
 mod summary;
+mod vteps;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -98,7 +98,7 @@ fn collect(shared: &Shared, site: &SiteView, now: Duration, scope: Scope) -> Vec
         site::unmonitored(site, &mut list);
         overlay::conditions(shared, site, &dead, now, &mut list);
     }
-    groups::conditions(site, &observed, now, &mut list);
+    vteps::conditions(site, &observed, now, &mut list);
     lags::conditions(shared, site, &dead, &mut list);
     list.extend(counters_exhausted(&site.slots));
     drops(site, &observed, scope, &mut list);

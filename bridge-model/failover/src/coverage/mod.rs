@@ -6,8 +6,10 @@
 
 mod data_plane;
 mod evidence;
+mod far_side;
 mod impact;
 mod leg;
+mod remedy;
 #[cfg(test)]
 mod tests;
 mod verdict;
@@ -20,10 +22,11 @@ use std::time::Duration;
 
 use bridge_model::replicated::Replicated;
 use bridge_model::topology::Topology;
-use bridge_model::types::{Name, VlanId};
+use bridge_model::types::{Name, VlanId, Vni};
 
 pub use self::data_plane::DataPlane;
 pub use self::evidence::{Evidence, MemberReport, Observer, Sightings, trunk_hosts};
+pub use self::far_side::FarSide;
 pub use self::impact::{Impact, Reachability, Subject};
 pub use self::leg::{Leg, LegState, TrunkReport, TrunkReports};
 pub use self::verdict::{VlanState, VlanVerdict};
@@ -46,6 +49,8 @@ pub struct Coverage {
     pub without_failover: Vec<Name>,
     /// Whether the cluster has a second gateway. Without one, nobody needs to be told of single points of failure.
     pub has_several_gateways: bool,
+    /// The VNIs that external VTEPs may still send after a change, each with the bridge that had it.
+    pub former_vnis: Arc<BTreeMap<Vni, Name>>,
     pub evidence: Evidence,
 }
 
@@ -92,7 +97,7 @@ impl Coverage {
 pub struct Monitor {
     /// The site for which `in_service` was computed, which is slow on a large one.
     site: Arc<Topology>,
-    in_service: Vids,
+    in_service: walk::InService,
     onsets: Onsets,
 }
 
@@ -105,7 +110,9 @@ impl Monitor {
         }
         let hold = HOLD + Timing::of(self.site.failover_timers()).slack;
         let mut coverage = walk::judge(state, &self.in_service, evidence);
-        let failed = coverage.vlans(|one| one.state.has_failed() && !one.legs.is_empty());
+        // An orchestrator may take a VLAN from one VTEP just before it gives it to another.
+        let is_held = |one: &VlanVerdict| !one.legs.is_empty() || one.far_side == FarSide::Lost;
+        let failed = coverage.vlans(|one| one.state.has_failed() && is_held(one));
         let recent =
             vids::without(&failed, &self.onsets.persistent_faults(now, hold, failed.clone()));
         for mut one in std::mem::take(&mut coverage.verdicts) {

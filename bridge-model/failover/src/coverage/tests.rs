@@ -1,3 +1,4 @@
+mod far_sides;
 mod verdicts;
 
 use bridge_model::assignment::{Assignment, Assignments, DfPair, DfTable};

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bridge_model::topology::VlanSet;
 use bridge_model::types::Name;
 
-use super::{Leg, LegState};
+use super::{FarSide, Leg, LegState};
 
 /// Whether a VLAN passes. A worse state compares greater.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,6 +53,7 @@ pub struct VlanVerdict {
     pub gateway: Name,
     pub vids: VlanSet,
     pub state: VlanState,
+    pub far_side: FarSide,
     pub legs: Vec<Leg>,
     /// The single failures that would stop the VLANs, each as a clause that can follow "if".
     pub risks: Vec<String>,
@@ -87,8 +88,18 @@ impl VlanVerdict {
         self.has_trunk_among(|leg| leg.is_available() && leg.host != *host)
     }
 
-    /// Whether the verdict rests on evidence, not on the lack of it.
+    /// Whether frames would pass the gateway, but have nowhere to go.
+    pub fn leads_nowhere(&self) -> bool {
+        self.state.passes() && self.far_side == FarSide::Nowhere
+    }
+
+    /// Whether the verdict rests on evidence, not on the lack of it. Nothing shows that an external VTEP has the VNI.
     pub fn is_observed(&self) -> bool {
+        self.are_legs_observed() && !(self.state.passes() && self.far_side == FarSide::External)
+    }
+
+    /// Like [`Self::is_observed`], for the way from the switch to the gateway's tunnels.
+    pub fn are_legs_observed(&self) -> bool {
         // Probes cross only one member of a LAG.
         let is_proven =
             |leg: &Leg| leg.passes() && leg.state == LegState::Passing && leg.link_count == 1;

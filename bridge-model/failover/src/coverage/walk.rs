@@ -1,21 +1,30 @@
 //! The walk from the site and the evidence to the verdicts.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bridge_model::replicated::{MemberRole, Object, Replicated};
 use bridge_model::text::abridge;
 use bridge_model::topology::{Kind, ObjectRef, Topology, TrunkPort, VlanSet};
-use bridge_model::types::{Name, VlanId};
+use bridge_model::types::{Name, VlanId, Vni};
 
+use super::far_side::{self, FarSides};
 use super::wording::either;
-use super::{Coverage, Evidence, Leg, LegState, VlanState, VlanVerdict};
-use crate::{Vids, spof};
+use super::{Coverage, Evidence, FarSide, Leg, LegState, VlanState, VlanVerdict};
+use crate::spof;
+
+/// The part of the walk that depends only on the site and its history.
+#[derive(Debug, Default)]
+pub(super) struct InService {
+    vlans: BTreeMap<Name, FarSides>,
+    former_vnis: Arc<BTreeMap<Vni, Name>>,
+}
 
 /// The VLANs that get a verdict: those that are linked, administratively up, and have or had a trunk.
-pub(super) fn in_service(state: &Replicated) -> Vids {
+pub(super) fn in_service(state: &Replicated) -> InService {
     let site = &*state.topology;
     let is_up = |bridge: &Name| site.bridges.get(bridge).is_some_and(|it| it.admin.is_up());
-    let mut all = Vids::new();
+    let mut vlans = BTreeMap::new();
     for gateway in site.gateway_bridges.values().filter(|gateway| gateway.admin.is_up()) {
         let links = || site.links_of(&gateway.name).filter(|link| is_up(&link.bridge));
         let trunks = trunks_of(site, &gateway.name);
@@ -39,9 +48,9 @@ pub(super) fn in_service(state: &Replicated) -> Vids {
                 }
             }
         }
-        all.insert(gateway.name.clone(), vids);
+        vlans.insert(gateway.name.clone(), far_side::of_gateway(state, gateway, &vids));
     }
-    all
+    InService { vlans, former_vnis: Arc::new(far_side::former_vnis(state)) }
 }
 
 fn is_in_use(trunk: &TrunkPort) -> bool {
@@ -54,10 +63,10 @@ fn trunks_of<'a>(site: &'a Topology, gateway: &Name) -> Vec<&'a TrunkPort> {
     trunks.filter(|trunk| is_in_use(trunk)).collect()
 }
 
-pub(super) fn judge(state: &Replicated, vlans: &Vids, evidence: Evidence) -> Coverage {
+pub(super) fn judge(state: &Replicated, in_service: &InService, evidence: Evidence) -> Coverage {
     let without_failover = spof::without_failover(state);
     let mut verdicts = Vec::new();
-    for (gateway, vids) in vlans {
+    for (gateway, far_sides) in &in_service.vlans {
         let walk = Walk {
             state,
             evidence: &evidence,
@@ -67,10 +76,15 @@ pub(super) fn judge(state: &Replicated, vlans: &Vids, evidence: Evidence) -> Cov
             without_backup: spof::leased(state, gateway, |pair| pair.backup.is_none()),
             has_failover: !without_failover.contains(gateway),
         };
-        verdicts.extend(walk.classes(vids).into_iter().filter_map(|vids| walk.verdict(vids)));
+        for (far_side, vids) in far_sides {
+            let classes = walk.classes(vids).into_iter();
+            verdicts.extend(classes.filter_map(|vids| walk.verdict(vids, *far_side)));
+        }
     }
     let gateways = state.members.iter().filter(|member| member.role == MemberRole::Gateway);
-    Coverage { verdicts, without_failover, has_several_gateways: gateways.count() > 1, evidence }
+    let (has_several_gateways, former_vnis) =
+        (gateways.count() > 1, Arc::clone(&in_service.former_vnis));
+    Coverage { verdicts, without_failover, has_several_gateways, former_vnis, evidence }
 }
 
 /// The walk of one gateway bridge.
@@ -103,10 +117,12 @@ impl Walk<'_> {
         })
     }
 
-    fn verdict(&self, vids: VlanSet) -> Option<VlanVerdict> {
+    fn verdict(&self, vids: VlanSet, far_side: FarSide) -> Option<VlanVerdict> {
         let vid = vids.iter().next()?;
         let mut legs = Vec::new();
-        for trunk in self.trunks.iter().filter(|trunk| trunk.allows(vid)) {
+        // No gateway is at fault, or could help, if the far side is lost.
+        let has_legs = far_side != FarSide::Lost;
+        for trunk in self.trunks.iter().filter(|trunk| has_legs && trunk.allows(vid)) {
             let mut link_counts = BTreeMap::<&Name, usize>::new();
             for link in self.state.topology.links_of_trunk(trunk) {
                 *link_counts.entry(&link.host).or_default() += 1;
@@ -114,7 +130,7 @@ impl Walk<'_> {
             legs.extend(link_counts.iter().map(|(host, count)| self.leg(trunk, host, *count, vid)));
         }
         let (gateway, state) = (self.gateway.clone(), VlanState::Unknown);
-        let mut verdict = VlanVerdict { gateway, vids, state, legs, risks: Vec::new() };
+        let mut verdict = VlanVerdict { gateway, vids, state, far_side, legs, risks: Vec::new() };
         verdict.risks = self.risks(&verdict, vid);
         verdict.state = match verdict.forwarders().len() {
             0 if verdict.legs.iter().any(|leg| leg.forwards.is_none()) => VlanState::Unknown,
@@ -171,6 +187,7 @@ impl Walk<'_> {
         let counts = |leg: &&Leg| essential.contains(&leg.host) && is_used(leg);
         let legs: Vec<&Leg> = verdict.legs.iter().filter(counts).collect();
         let of_hosts = match legs[..] {
+            [] if verdict.far_side == FarSide::Lost => return Vec::new(),
             // The VLANs must not read as safe while the hold time delays their verdict.
             [] if hosts.is_empty() => Some("no trunk starts to work".to_owned()),
             [] if self.without_backup.contains(vid) => {

@@ -8,7 +8,7 @@ use bridge_model::text::AndMore;
 use bridge_model::topology::VlanSet;
 use bridge_model::types::Name;
 
-use super::{Coverage, Leg, LegState, VlanState, VlanVerdict};
+use super::{Coverage, FarSide, Leg, LegState, VlanState, VlanVerdict};
 
 /// Maximum number of causes in the line for the site.
 const SUMMARY_CAUSES: usize = 2;
@@ -21,6 +21,8 @@ pub struct VlanCondition {
     pub reason: Reason,
     pub gateway: Name,
     pub message: String,
+    /// The step that follows from the cause, if that is known.
+    pub remedy: Option<String>,
 }
 
 impl VlanCondition {
@@ -63,6 +65,7 @@ impl VlanVerdict {
             (VlanState::NoBackup, Some(risk)) => format!("traffic stops if {risk}"),
             (VlanState::NoBackup, None) => "no gateway takes over from one that crashes".into(),
             _ if self.may_be_moving() => "no new forwarder has reported yet".into(),
+            _ if self.far_side == FarSide::Lost => format!("no tunnel carries {vlans} any more"),
             _ if self.legs.is_empty() => format!("no trunk carries {vlans} any more"),
             _ if forwarders.len() > 1 => {
                 format!("{} each forward {vlans}", joined(&forwarders, " and "))
@@ -107,7 +110,8 @@ impl Coverage {
     pub fn by_cause(&self) -> Vec<VlanVerdict> {
         let mut merged = BTreeMap::new();
         for one in &self.verdicts {
-            let key = (Reverse(one.state), &one.gateway, one.is_observed(), one.cause_for(""));
+            let basis = (one.is_observed(), one.leads_nowhere());
+            let key = (Reverse(one.state), &one.gateway, basis, one.cause_for(""));
             merged.entry(key).or_insert_with(|| one.clone()).vids.add(&one.vids);
         }
         merged.into_values().collect()
@@ -115,8 +119,11 @@ impl Coverage {
 
     /// The line for the site, such as "5 of 6 VLANs pass; 60 is down: the switch port of t-a does not carry it".
     pub fn summary(&self) -> String {
-        let (total, passing) = (self.count(|_| true), self.count(|one| one.state.passes()));
+        let (total, idle) = (self.count(|_| true), self.count(VlanVerdict::leads_nowhere));
+        let passing = self.count(|one| one.state.passes()) - idle;
         let mut parts = vec![format!("{passing} of {total} VLANs pass")];
+        let verb = if idle == 1 { "leads" } else { "lead" };
+        parts.extend((idle > 0).then(|| format!("{idle} {verb} nowhere")));
         let mut faults = self.by_cause();
         faults.retain(|one| !one.state.passes());
         parts.extend(faults.iter().take(SUMMARY_CAUSES).map(|one| self.summary_of(one)));
@@ -128,8 +135,9 @@ impl Coverage {
                 count if count == total => "not redundant".to_owned(),
                 count => format!("{count} without a backup"),
             });
-            parts.push(match self.count(|one| !one.is_observed()) {
-                0 => "observed".to_owned(),
+            parts.push(match self.count(|one| !one.are_legs_observed()) {
+                0 if self.verdicts.iter().all(VlanVerdict::is_observed) => "observed".to_owned(),
+                0 => "trunks observed, VTEPs assumed".to_owned(),
                 count if count == total => "assumed from link state".to_owned(),
                 count => format!("{count} assumed from link state"),
             });
@@ -159,44 +167,42 @@ impl Coverage {
     /// The conditions that the verdicts raise, worst first.
     pub fn conditions(&self) -> Vec<VlanCondition> {
         let mut all = Vec::new();
-        let mut add = |reason, gateway: &Name, message| {
-            all.push(VlanCondition { reason, gateway: gateway.clone(), message });
+        let mut add = |reason, gateway: &Name, message, remedy| {
+            all.push(VlanCondition { reason, gateway: gateway.clone(), message, remedy });
         };
         for one in self.by_cause().iter().filter(|one| one.state.has_failed()) {
             let (gateway, vlans) = (&one.gateway, named(&one.vids));
             if one.state == VlanState::Duplicated {
-                add(Reason::VlansDuplicated, gateway, one.cause_for(&vlans));
+                add(Reason::VlansDuplicated, gateway, one.cause_for(&vlans), None);
                 continue;
             }
             let message = format!("no gateway forwards {vlans}: {}", one.cause());
-            add(Reason::VlansDown, gateway, message);
+            add(Reason::VlansDown, gateway, message, one.remedy());
             if let Some(awaited) = one.awaited() {
                 let verb = by_number(&one.vids, "waits", "wait");
-                add(Reason::VlansWaiting, gateway, format!("{vlans} {verb} for {awaited}"));
+                add(Reason::VlansWaiting, gateway, format!("{vlans} {verb} for {awaited}"), None);
             }
         }
         for gateway in &self.without_failover {
             let message =
                 "its trunks are on several hosts, but none takes over from a host that crashes";
-            add(Reason::NoFailover, gateway, message.to_owned());
+            add(Reason::NoFailover, gateway, message.to_owned(), None);
         }
-        let mut risks = BTreeMap::<&Name, BTreeMap<&[String], VlanSet>>::new();
+        let mut risks = BTreeMap::<&Name, (BTreeMap<&[String], VlanSet>, BTreeSet<_>)>::new();
         for one in self.verdicts.iter().filter(|one| one.state != VlanState::Down) {
             if self.has_several_gateways && !one.risks.is_empty() {
-                risks
-                    .entry(&one.gateway)
-                    .or_default()
-                    .entry(&one.risks)
-                    .or_default()
-                    .add(&one.vids);
+                let (vids, remedies) = risks.entry(&one.gateway).or_default();
+                vids.entry(&one.risks).or_default().add(&one.vids);
+                remedies.extend(one.remedy());
             }
         }
-        for (gateway, risks) in risks {
+        for (gateway, (risks, remedies)) in risks {
             let clauses = risks.iter().map(|(risks, vids)| {
                 let verb = by_number(vids, "stops", "stop");
                 format!("{} {verb} if {}", named(vids), risks.join(", or if "))
             });
-            add(Reason::SingleFailure, gateway, clauses.collect::<Vec<_>>().join("; "));
+            let remedy = remedies.into_iter().reduce(|first, next| format!("{first} {next}"));
+            add(Reason::SingleFailure, gateway, clauses.collect::<Vec<_>>().join("; "), remedy);
         }
         all
     }

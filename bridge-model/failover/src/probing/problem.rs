@@ -95,6 +95,17 @@ impl Problem {
             Self::VlansLacking { .. } | Self::VlansLost { .. } => Reason::VlanMissing,
         }
     }
+
+    /// Returns the effect on traffic, where it is more specific than that of the condition.
+    pub const fn effect(&self) -> Option<&'static str> {
+        match self {
+            Self::VlansLacking { .. } => {
+                Some("Another trunk forwards these VLANs, and this one is no backup for them.")
+            }
+            Self::VlansLost { .. } => Some("These VLANs stay where they are, and may be cut off."),
+            Self::Silent { .. } | Self::Unclear { .. } | Self::Split { .. } => None,
+        }
+    }
 }
 
 impl fmt::Display for Problem {

@@ -253,7 +253,14 @@ fn forwarder_that_gives_no_answer_never_counts_as_ready() {
 fn vlan_with_two_forwarders_is_not_ready() {
     let (gateway, vids) = vlan().pop_first().unwrap();
     let (legs, risks) = Default::default();
-    let verdicts = vec![VlanVerdict { gateway, vids, state: VlanState::Duplicated, legs, risks }];
+    let verdicts = vec![VlanVerdict {
+        gateway,
+        vids,
+        state: VlanState::Duplicated,
+        far_side: crate::coverage::FarSide::Inside,
+        legs,
+        risks,
+    }];
     let coverage = Coverage { verdicts, ..Coverage::default() };
     assert_eq!(surveyed(SITE, |_, _| (), |_| (), &coverage), "DUPLICATED");
 }

@@ -159,7 +159,7 @@ impl World {
                 let is_whole = sees_all && gateways().all(|one| works(&one));
                 (is_whole && is_seen_working && !verdict.is_doubtful()).then_some("needless doubt")
             }
-            _ if self.loses_frames(vlan) && (is_visible || verdict.is_observed()) => {
+            _ if self.loses_frames(vlan) && (is_visible || verdict.are_legs_observed()) => {
                 Some("unnoticed loss")
             }
             VlanState::Redundant => {

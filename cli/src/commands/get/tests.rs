@@ -68,6 +68,14 @@ fn trunk_table_shows_lag_as_resource_name_and_escapes_description() {
 }
 
 #[test]
+fn access_port_table_shows_guard_and_isolation() {
+    let port =
+        cells("accessPorts: [{name: p, bridge: web, isolated: true, sourceGuard: 10.0.0.5}]");
+
+    assert_eq!([port("SOURCE GUARD"), port("ISOLATED")], ["10.0.0.5", "yes"]);
+}
+
+#[test]
 fn object_refused_by_a_host_is_not_shown_as_programmed() {
     let refusing = proto::v1::HostProgress {
         host: "gw-b".to_owned(),

@@ -9,7 +9,7 @@ use bridge_model::types::{Name, VlanId, Vni};
 use proto::v1::{LinkReadiness, ListPortsRequest, Port};
 use serde::Serialize;
 
-use super::super::{ready, vlan_range};
+use super::super::{ready, vlan_names, vlan_range};
 use super::{Criteria, Site, export, whole_site};
 use crate::args::Get;
 use crate::client::Client;
@@ -34,6 +34,9 @@ struct Vlan {
     gateway_bridge: String,
     vid: u16,
     inner_vid: Option<u16>,
+    /// The name that the VLAN was imported with, or else that of its bridge.
+    #[serde(rename = "vlanName")]
+    label: String,
     bridge: String,
     vni: Option<u32>,
     status: &'static str,
@@ -57,6 +60,9 @@ struct Vlan {
 impl Vlan {
     fn verdict(&self) -> String {
         let Some(link) = &self.readiness else { return String::new() };
+        if link.leads_nowhere {
+            return format!("{},leads-nowhere", link.verdict);
+        }
         let is_assumed = !link.observed && !matches!(&*link.verdict, "" | "unknown");
         format!("{}{}", link.verdict, if is_assumed { ",assumed" } else { "" })
     }
@@ -185,6 +191,7 @@ fn describe(site: &Topology, links: &[&VlanLink], ports: &[Port]) -> Vec<Vlan> {
             gateway_bridge: key.gateway_bridge.to_string(),
             vid: key.vid.get(),
             inner_vid: key.inner_vid.map(VlanId::get),
+            label: vlan_names::name(site, link).to_owned(),
             bridge: link.bridge.to_string(),
             vni: bridge.and_then(|it| it.vni).map(Vni::get),
             status: match (is_up, has_trunk) {
@@ -222,6 +229,8 @@ fn table(vlans: &[Vlan], format: Format) -> Table {
     headings.extend(has_owners.then_some("OWNER"));
     let has_verdicts = vlans.iter().any(|vlan| !vlan.verdict().is_empty());
     headings.extend(has_verdicts.then_some("VERDICT"));
+    let has_names = vlans.iter().any(|vlan| vlan.label != vlan.bridge);
+    headings.extend(has_names.then_some("NAME"));
     let wide = format == Format::Wide;
     if wide {
         headings.extend(["NATIVE ON", "DESCRIPTION"]);
@@ -250,6 +259,7 @@ fn table(vlans: &[Vlan], format: Format) -> Table {
         ];
         cells.extend(has_owners.then(|| vlan.owner.clone()));
         cells.extend(has_verdicts.then(|| vlan.verdict()));
+        cells.extend(has_names.then(|| vlan.label.clone()));
         if wide {
             cells.extend([listed(&vlan.native_on), vlan.description.clone()]);
         }

@@ -25,6 +25,7 @@ resources:
       message: ""
       verdict: redundant
       observed: false
+      leadsNowhere: false
   etag: "41"
   description: ""
   labels: {}

@@ -3,6 +3,7 @@ vlans:
   gatewayBridge: gw
   vid: 10
   innerVid: null
+  vlanName: web
   bridge: web
   vni: null
   status: active
@@ -24,5 +25,6 @@ vlans:
     message: ""
     verdict: redundant
     observed: false
+    leadsNowhere: false
   owner: ""
 revision: "57"

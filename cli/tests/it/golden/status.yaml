@@ -63,3 +63,4 @@ vlans:
   total: 2
   passing: 2
   verdicts: []
+  leadingNowhere: 0

@@ -30,7 +30,7 @@ pub(crate) fn condition(
         reason: condition.reason.word().to_owned(),
         object: condition.object.clone(),
         message: condition.message.clone(),
-        effect: condition.reason.effect().to_owned(),
+        effect: condition.effect.unwrap_or(condition.reason.effect()).to_owned(),
         remedy: condition.remedy.as_deref().unwrap_or(condition.reason.remedy()).to_owned(),
         duration: Some(duration(since.age(now, condition))),
         cause,

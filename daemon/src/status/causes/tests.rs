@@ -78,6 +78,7 @@ impl Case {
             gateway: n("gw"),
             vids: VlanSet::default(),
             state: VlanState::Down,
+            far_side: failover::coverage::FarSide::Inside,
             legs: hosts.iter().chain(trunks_down).map(leg).collect(),
             risks: Vec::new(),
         });

@@ -16,10 +16,11 @@ use crate::member::Overview;
 use crate::paths::{Health, Path};
 use crate::spof::lost_arbiters;
 
-const PAIR: &str = "
+pub(super) const PAIR: &str = "
 hosts: [{name: a, vtep: 192.0.2.1}, {name: b, vtep: 192.0.2.2}]
 tunnelZones: [{name: dc, kind: vxlan, hosts: [a, b]}]
 bridges: [{name: v10}, {name: v20}]
+accessPorts: [{name: p1, bridge: v10}, {name: p2, bridge: v20}]
 gatewayBridges: [{name: gw}]
 vlanLinks: [{gatewayBridge: gw, vid: 10, bridge: v10}, {gatewayBridge: gw, vid: 20, bridge: v20}]
 trunks:
@@ -33,14 +34,14 @@ fn set(raw: &[u16]) -> VlanSet {
 }
 
 /// Gateways `a` and `b` and a witness, as `a` sees them. `a` forwards VLAN 10, and `b` VLAN 20.
-struct Scene {
-    state: Replicated,
+pub(super) struct Scene {
+    pub(super) state: Replicated,
     heartbeats: Overview,
     reports: BTreeMap<Name, MemberReport>,
 }
 
 impl Scene {
-    fn new(site: &str) -> Self {
+    pub(super) fn new(site: &str) -> Self {
         let member = |(id, host): (u64, &str)| Member {
             id: NodeId(id),
             name: name(host),
@@ -72,7 +73,7 @@ impl Scene {
         scene.apply(site).assign(pair).forwards("a", &[10]).forwards("b", &[20])
     }
 
-    fn apply(mut self, site: &str) -> Self {
+    pub(super) fn apply(mut self, site: &str) -> Self {
         let edits = vec![Edit::Replace(Box::new(bridge_model::site::parse("site", site).unwrap()))];
         let change =
             Change { edits, preconditions: Preconditions::default(), confirm_timeout: None };
@@ -107,32 +108,32 @@ impl Scene {
         self
     }
 
-    fn trunk(mut self, trunk: &str, state: LegState, vids: &[u16]) -> Self {
+    pub(super) fn trunk(mut self, trunk: &str, state: LegState, vids: &[u16]) -> Self {
         for trunks in self.reports.values_mut().filter_map(|report| report.trunks.as_mut()) {
             trunks.get_mut(trunk).unwrap().states.insert(state, set(vids));
         }
         self
     }
 
-    fn without(mut self, host: &str) -> Self {
+    pub(super) fn without(mut self, host: &str) -> Self {
         self.reports.remove(host);
         self.heartbeats.view.remove(&self.state.members.by_name(&name(host)).unwrap().id);
         self
     }
 
-    fn drain_b(mut self) -> Self {
+    pub(super) fn drain_b(mut self) -> Self {
         let drain = Drain { since: WallTime(1), by: "x".to_owned(), forced: false };
         self.state.drained.insert(NodeId(2), drain);
         self.forwards("b", &[])
     }
 
-    fn evidence(&self) -> Evidence {
+    pub(super) fn evidence(&self) -> Evidence {
         let observer = Observer { name: &name("a"), heartbeats: &self.heartbeats, is_out: false };
         Evidence::gather(&self.state, observer, self.reports.clone())
     }
 
     #[track_caller]
-    fn says(&self, summary: &str) -> &Self {
+    pub(super) fn says(&self, summary: &str) -> &Self {
         assert_eq!(Coverage::of(&self.state, self.evidence()).summary(), summary);
         self
     }
@@ -159,7 +160,8 @@ fn each_vlan_in_service_needs_exactly_one_forwarder() {
     pair()
         .forwards("b", &[10, 20])
         .says("1 of 2 VLANs pass; 10 is duplicated: a and b each forward it");
-    Scene::new(SITE)
+    let ports = "[{name: p, bridge: v10}, {name: q, bridge: v20}, {name: r, bridge: v30}]";
+    Scene::new(&format!("{SITE}accessPorts: {ports}"))
         .forwards("a", &[10, 30])
         .says("3 of 3 VLANs pass; 1 without a backup; assumed from link state")
         .risks("VLAN 30 stops if host a or its trunk ta fails (no backup: `allowed` of trunk tb excludes this traffic)");
@@ -289,7 +291,7 @@ fn dead_tunnel_is_the_fault_of_a_fenced_peer_whose_report_is_still_fresh() {
         scene.heartbeats.failed.members.extend(fenced);
         let coverage = Coverage::of(&scene.state, scene.evidence());
         let (b, view) = (name("b"), &HostView::new(name("a"), Vec::new()));
-        let site = format!("{PAIR}accessPorts: [{{name: p, bridge: v10, host: b, interface: vm}}]");
+        let site = PAIR.replace("name: p1,", "name: p1, host: b, interface: vm,");
         let topology = &bridge_model::site::parse("site", &site).unwrap();
         let known = Reachability { isolated: &[], unreachable: &[&b], has_open_port: true };
         Impact::new(Host { topology, view }, &coverage, known)

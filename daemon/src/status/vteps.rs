@@ -1,33 +1,37 @@
-//! Conditions for external VTEPs that flood to a multicast group which this host has not joined.
+//! Conditions for external VTEPs whose packets show that they are set up for another flood group or VNI.
 
 use std::time::Duration;
 
 use bridge_model::catalog::reason::DropReason;
-use fwd::DropSample;
 use fwd::counters::PortSlot;
-use wire::ethernet::Header;
-use wire::ip::{Datagram, Packet};
-use wire::tunnel;
 
 use crate::state::conditions::{Condition, Reason};
+use crate::state::tunnel_packet::Outer;
 use crate::state::{Observed, SiteView};
 
 /// How long the condition lasts after a frame to an unknown flood group was dropped. Floods are rare, so a rate-based
 /// condition would flap.
 const SHOWN: Duration = Duration::from_secs(300);
+/// How long the condition lasts after a frame with a former VNI was dropped.
+const STALE_SHOWN: Duration = Duration::from_secs(60);
 
-/// Adds a condition from each underlay link's newest sample of frames dropped for an unknown flood group, skipping
-/// duplicates.
+/// Adds the conditions that each underlay link's newest drop samples show, skipping duplicates.
 pub(super) fn conditions(
     site: &SiteView,
     observed: &Observed,
     now: Duration,
     list: &mut Vec<Condition>,
 ) {
-    let slots = (0..site.slots.owners().len()).filter_map(PortSlot::from_index);
-    let samples = slots.filter_map(|slot| observed.samples.get(slot, DropReason::GroupUnknown));
-    let recent = samples.filter(|(time, _)| now.saturating_sub(*time) < SHOWN);
-    for condition in recent.filter_map(|(_, sample)| of_sample(site, sample)) {
+    let recent = |reason, shown| {
+        let slots = (0..site.slots.owners().len()).filter_map(PortSlot::from_index);
+        let samples = slots.filter_map(move |slot| observed.samples.get(slot, reason));
+        let samples = samples.filter(move |(time, _)| now.saturating_sub(*time) < shown);
+        samples.filter_map(|(_, sample)| Outer::of_sample(sample))
+    };
+    let groups = recent(DropReason::GroupUnknown, SHOWN).filter_map(|it| unknown_group(site, it));
+    let vnis =
+        recent(DropReason::VniUnknown, STALE_SHOWN).filter_map(|it| stale_vni(site, observed, it));
+    for condition in groups.chain(vnis) {
         let is_same = |other: &Condition| {
             other.reason == condition.reason && other.object == condition.object
         };
@@ -37,20 +41,31 @@ pub(super) fn conditions(
     }
 }
 
-/// Builds the condition for a sample. Returns `None` if the current site would no longer refuse the frame.
-fn of_sample(site: &SiteView, sample: &DropSample) -> Option<Condition> {
-    // Pad the sample to its full length, because the parsers expect whole packets.
-    let mut frame = sample.head.to_vec();
-    frame.resize(usize::try_from(sample.len).ok()?, 0);
-    let header = Header::parse(&frame).ok()?;
-    let packet =
-        Packet::parse(header.type_or_length, frame.get(header.payload_offset()..)?)?.ok()?;
-    let vni = tunnel::vxlan(Datagram::parse(packet.payload)?.payload).ok()?.vni()?;
-    let (source, group) = (packet.source, packet.destination);
+fn stale_vni(
+    site: &SiteView,
+    observed: &Observed,
+    Outer { source, vni, .. }: Outer,
+) -> Option<Condition> {
+    let bridge = observed.coverage.former_vnis.get(&vni)?;
+    let tunnel = &site.topology.tunnels.values().find(|tunnel| tunnel.remote == source)?.name;
+    let now = match site.topology.bridges.get(bridge).map(|bridge| bridge.vni) {
+        Some(Some(new)) => format!("has VNI {new} now"),
+        Some(None) => "has no VNI now".to_owned(),
+        None => "is deleted".to_owned(),
+    };
+    let message = format!("{source} still sends VNI {vni} of bridges/{bridge}, which {now}");
+    Some(Condition::new(Reason::StaleVni, format!("tunnels/{tunnel}"), message))
+}
+
+/// Returns `None` if the current site would no longer refuse the frame.
+fn unknown_group(
+    site: &SiteView,
+    Outer { source, destination: group, vni }: Outer,
+) -> Option<Condition> {
     let bridge = site.topology.bridges.values().find(|bridge| bridge.vni == Some(vni))?;
     let tunnel = site.topology.tunnels.values().find(|tunnel| tunnel.remote == source)?;
     let joined = site.tables.underlay.groups.by_vni.get(&vni).map(|joined| joined.remote);
-    if joined == Some(group) || !tunnel.bridges.contains(&bridge.name) {
+    if joined == Some(group) || !tunnel.carries(bridge) {
         return None;
     }
     let why = match bridge.flood_group {
@@ -69,8 +84,11 @@ mod tests {
     use std::net::IpAddr;
 
     use bridge_model::types::{InterfaceId, MacAddr, Vni};
+    use failover::coverage::Coverage;
+    use fwd::DropSample;
+    use wire::ip::Datagram;
     use wire::membership::group_mac;
-    use wire::{ethernet, ip};
+    use wire::{ethernet, ip, tunnel};
 
     use super::*;
     use crate::state::testing;
@@ -108,6 +126,31 @@ mod tests {
         let mut list = Vec::new();
         conditions(&shared.site(), &observed, age, &mut list);
         list.pop().map(|condition| format!("{}: {}", condition.object, condition.message))
+    }
+
+    #[test]
+    fn vtep_that_sends_a_former_vni_is_named() {
+        let site = "hosts: [{name: gw-a, vtep: 192.0.2.1}]\nbridges: [{name: web, vni: 501}]\n\
+                    tunnelZones: [{name: dc, kind: vxlan, hosts: [gw-a]}]\n\
+                    tunnels: [{name: hv, zone: dc, remote: 192.0.2.9, vnis: all}]";
+        let shared = testing::shared(site, &[]);
+        let mut observed = shared.observed.lock();
+        observed
+            .samples
+            .keep(Duration::ZERO, DropSample { reason: DropReason::VniUnknown, ..sample() });
+        let mut messages = |former: u32, age| {
+            let former_vnis = [(Vni::new(former).unwrap(), "web".parse().unwrap())];
+            let former_vnis = std::sync::Arc::new(former_vnis.into());
+            observed.coverage = Coverage { former_vnis, ..Coverage::default() }.into();
+            let mut list = Vec::new();
+            conditions(&shared.site(), &observed, age, &mut list);
+            list.into_iter().map(|it| it.message).collect::<String>()
+        };
+
+        let expected = "192.0.2.9 still sends VNI 5001 of bridges/web, which has VNI 501 now";
+        assert_eq!(messages(5001, Duration::ZERO), expected);
+        assert_eq!(messages(5001, STALE_SHOWN), "");
+        assert_eq!(messages(7, Duration::ZERO), "");
     }
 
     #[test]
