@@ -83,6 +83,8 @@ pub enum Event {
     Mac(Vni, IndividualMac),
     /// A MAC is no longer behind a port of this host.
     MacGone(Vni, IndividualMac),
+    /// The MAC that has an IP address by ARP or ND, wherever that MAC is; `None` if the address has aged out.
+    Address(Vni, IpAddr, Option<IndividualMac>),
     /// All local MACs have been sent. Sent once per session.
     Synced,
 }

@@ -1,8 +1,9 @@
-//! Events queued for a controller. There is at most one per MAC, so a slow reader cannot make the queue grow.
+//! Events queued for a controller. There is at most one per MAC or address, so a slow reader cannot make the queue grow.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
-use bridge_model::types::IndividualMac;
+use bridge_model::types::{IndividualMac, Vni};
 
 use crate::{Event, MacKey, Site};
 
@@ -14,6 +15,7 @@ pub(crate) struct Outbox {
     pub(crate) is_site_due: bool,
     is_synced_due: bool,
     macs: BTreeMap<MacKey, MacChange>,
+    pub(crate) addresses: BTreeMap<(Vni, IpAddr), Option<IndividualMac>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,7 +28,7 @@ enum MacChange {
 impl Outbox {
     pub(crate) fn new(local: &BTreeSet<MacKey>) -> Self {
         let macs = local.iter().map(|key| (*key, MacChange::Added)).collect();
-        Self { is_site_due: true, is_synced_due: true, macs }
+        Self { is_site_due: true, is_synced_due: true, macs, addresses: BTreeMap::new() }
     }
 
     /// Records that a MAC has become local, or is no longer local.
@@ -41,7 +43,10 @@ impl Outbox {
 
     /// Whether any event is pending. `is_complete` says whether all local MACs are known.
     pub(crate) fn has_events(&self, is_complete: bool) -> bool {
-        self.is_site_due || !self.macs.is_empty() || self.is_synced_due && is_complete
+        self.is_site_due
+            || !self.macs.is_empty()
+            || !self.addresses.is_empty()
+            || self.is_synced_due && is_complete
     }
 
     pub(crate) fn take(&mut self, site: &Site, is_complete: bool) -> Vec<Event> {
@@ -53,6 +58,8 @@ impl Outbox {
             let event = if change == MacChange::Removed { Event::MacGone } else { Event::Mac };
             events.extend(IndividualMac::try_from(mac).map(|mac| event(vni, mac)));
         }
+        let addresses = std::iter::from_fn(|| self.addresses.pop_first()).take(BATCH);
+        events.extend(addresses.map(|((vni, ip), mac)| Event::Address(vni, ip, mac)));
         if is_complete && self.macs.is_empty() && std::mem::take(&mut self.is_synced_due) {
             events.push(Event::Synced);
         }

@@ -1,12 +1,12 @@
 //! The state that a host has received from its controller.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::ops::RangeBounds;
 
 use bridge_model::text::Escaped;
 use bridge_model::topology::unfit_for_host;
-use bridge_model::types::{Name, Vni};
+use bridge_model::types::{IndividualMac, Name, Vni};
 use ipnet::IpNet;
 
 use crate::facts::Facts;
@@ -27,6 +27,8 @@ pub struct Fabric {
     pub(crate) routes: Facts<IpNet, Vec<NextHop>, { limits::ROUTES }>,
     pub(crate) reported: Facts<String, String, { limits::PROBLEMS }>,
     pub(crate) macs: Macs,
+    /// The MAC of each IP address that this host has learned.
+    addresses: BTreeMap<(Vni, IpAddr), IndividualMac>,
     pub(crate) derived: Derived,
     /// Whether `derived` must be recomputed.
     pub(crate) is_outdated: bool,
@@ -77,6 +79,7 @@ impl Fabric {
             routes: Facts::default(),
             reported: Facts::default(),
             macs: Macs::default(),
+            addresses: BTreeMap::new(),
             derived: Derived::default(),
             is_outdated: true,
             outbox: None,
@@ -88,7 +91,8 @@ impl Fabric {
     }
 
     pub(crate) fn begin_session(&mut self) {
-        self.outbox = Some(Outbox::new(&self.macs.local));
+        let outbox = self.outbox.insert(Outbox::new(&self.macs.local));
+        outbox.addresses.extend(self.addresses.iter().map(|(key, mac)| (*key, Some(*mac))));
         self.is_health_inherited = true;
         self.update(Update::Resync);
     }
@@ -180,6 +184,15 @@ impl Fabric {
         let attracts = is_ready && self.site.vtep != self.site.own_vtep && !self.is_down();
         if std::mem::replace(&mut self.site.attracts, attracts) != attracts {
             self.queue_site_event();
+        }
+    }
+
+    /// Replaces the IP addresses that this host has learned.
+    pub fn set_addresses(&mut self, addresses: BTreeMap<(Vni, IpAddr), IndividualMac>) {
+        let (old, new) = (std::mem::replace(&mut self.addresses, addresses), &self.addresses);
+        if let Some(outbox) = &mut self.outbox {
+            let changed = old.keys().chain(new.keys()).filter(|key| old.get(key) != new.get(key));
+            outbox.addresses.extend(changed.map(|key| (*key, new.get(key).copied())));
         }
     }
 

@@ -303,7 +303,7 @@ proptest! {
                     match event {
                         Event::Mac(vni, mac) => drop(advertised.insert((vni, mac.get()))),
                         Event::MacGone(vni, mac) => prop_assert!(advertised.remove(&(vni, mac.get()))),
-                        Event::Site(_) | Event::Synced => {}
+                        Event::Site(_) | Event::Address(..) | Event::Synced => {}
                     }
                 },
             }

@@ -18,6 +18,7 @@ impl PinnedMacs {
         held: &[PinnedMac],
         topology: &Topology,
         numbering: &Numbering,
+        runs_evpn: bool,
     ) -> Vec<Condition> {
         let mut conditions = Vec::new();
         let mut known: Vec<MacAddr> = Vec::new();
@@ -25,6 +26,13 @@ impl PinnedMacs {
             let [at, other] = [one.at, one.other].map(|at| numbering.locate(one.fid, at));
             // Skip entries whose port has been removed.
             let (Some(at), Some(other)) = (at, other) else { continue };
+            // The hypervisors of an EVPN fabric share the MAC of their anycast gateway, and each of them routes for it.
+            let is_vtep = |at: &Location| {
+                at.port.peer().is_some_and(|peer| !topology.hosts.contains_key(peer))
+            };
+            if runs_evpn && is_vtep(&at) && is_vtep(&other) {
+                continue;
+            }
             let (place, elsewhere) =
                 (format_bridge_port(topology, &at), format_bridge_port(topology, &other));
             let station = one.mac;

@@ -184,7 +184,8 @@ impl PortProtection {
         let site = self.shared.site();
         let mut conditions = self.conditions(now, &site.topology);
         let held = self.shared.learning.lock().learner.pinned().to_vec();
-        conditions.extend(self.pinned.describe(&held, &site.topology, numbering));
+        let runs_evpn = site.topology.runs_evpn(&site.view.host);
+        conditions.extend(self.pinned.describe(&held, &site.topology, numbering, runs_evpn));
         self.shared.observed.lock().blocked = conditions;
     }
 

@@ -22,6 +22,9 @@ impl Selection {
     }
 }
 
+/// The version of the cache, and the MAC of each address in it.
+pub type Owners = (u64, Vec<(Key, MacAddr)>);
+
 /// A request to the cache, with its reply channel if it has one.
 #[derive(Debug)]
 pub enum Request {
@@ -29,6 +32,8 @@ pub enum Request {
     List(Selection, oneshot::Sender<Vec<Entry>>),
     /// Flush the selected learned entries, and reply with their count.
     Flush(Selection, oneshot::Sender<usize>),
+    /// List the owners of all addresses. There is no reply if the cache still has this version.
+    Owners(Option<u64>, oneshot::Sender<Owners>),
     /// Set a controller's IP-to-MAC bindings, or remove those whose MAC is `None`.
     Bind(Vec<(Key, Option<MacAddr>)>),
 }

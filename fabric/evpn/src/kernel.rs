@@ -94,6 +94,8 @@ pub(crate) enum Entry {
     Tunnelled(IndividualMac, Target),
     /// A neighbour entry from a MAC/IP route. An entry that is being deleted has no MAC.
     Neighbor(IpAddr, Option<IndividualMac>),
+    /// A neighbour entry of this host, of which FRR makes a MAC/IP route.
+    LocalNeighbor(IpAddr, IndividualMac),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -137,6 +139,9 @@ pub(crate) enum Request {
     DeleteAll,
     Advertise(Vni, IfIndex, IndividualMac),
     Withdraw(Vni, IfIndex, IndividualMac),
+    /// Adds a local neighbour entry to the bridge with this index.
+    Bind(Vni, IfIndex, IpAddr, IndividualMac),
+    Unbind(Vni, IfIndex, IpAddr),
     AddAnycast(IfIndex, IpAddr),
     DeleteAnycast(IfIndex, IpAddr),
 }
@@ -147,7 +152,10 @@ impl Request {
             Self::Create(device, _) | Self::Enable(device, _) | Self::Delete(device) => {
                 Some(device.0)
             }
-            Self::Advertise(vni, ..) | Self::Withdraw(vni, ..) => Some(vni),
+            Self::Advertise(vni, ..)
+            | Self::Withdraw(vni, ..)
+            | Self::Bind(vni, ..)
+            | Self::Unbind(vni, ..) => Some(vni),
             Self::DeleteAll | Self::AddAnycast(..) | Self::DeleteAnycast(..) => None,
         }
     }
@@ -155,7 +163,11 @@ impl Request {
     pub(crate) const fn is_removal(self) -> bool {
         matches!(
             self,
-            Self::Delete(_) | Self::DeleteAll | Self::Withdraw(..) | Self::DeleteAnycast(..)
+            Self::Delete(_)
+                | Self::DeleteAll
+                | Self::Withdraw(..)
+                | Self::Unbind(..)
+                | Self::DeleteAnycast(..)
         )
     }
 }
@@ -170,6 +182,10 @@ impl fmt::Display for Request {
             Self::Advertise(vni, _, mac) => write!(f, "add {mac} to {}", Device(*vni, Role::Port)),
             Self::Withdraw(vni, _, mac) => {
                 write!(f, "delete {mac} from {}", Device(*vni, Role::Port))
+            }
+            Self::Bind(vni, _, ip, _) => write!(f, "add {ip} to {}", Device(*vni, Role::Bridge)),
+            Self::Unbind(vni, _, ip) => {
+                write!(f, "delete {ip} from {}", Device(*vni, Role::Bridge))
             }
             Self::AddAnycast(_, address) => write!(f, "add the address {address}"),
             Self::DeleteAnycast(_, address) => write!(f, "delete the address {address}"),

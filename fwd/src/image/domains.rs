@@ -152,7 +152,7 @@ impl Domains {
             flood_count: lists.map(|list| list.count),
             flood_peers: lists.map(|list| list.peers(&self.floods, &self.bridge_ports)),
             drops_over_limit: over == OverLimit::Drop,
-            suppresses: fid.suppress,
+            suppresses: fid.suppress || fid.snoops,
             has_rate_limits: !fid.rate_limits.is_empty(),
             has_source_guards: !fid.source_guards.is_empty(),
             has_isolation: fid.has_isolation,

@@ -7,6 +7,8 @@ import pathlib
 import re
 import shlex
 import signal
+import socket
+import struct
 import tarfile
 from unittest import mock
 
@@ -18,6 +20,7 @@ from ..gateway import Gateway
 from ..netns import PATIENCE, Lab, inside, wait_until, write_sysctl
 from ..parts import Part, Weight
 from ..report import Report
+from ..wire import BROADCAST, ethernet, mac_bytes
 from .evpn_pair import add_frr, expect, is_up, remote_macs, start_leaf, wait_up
 from .fabric_metrics import fabric_series, serve_metrics
 from .pair import FABRIC_MTU, VNI
@@ -146,6 +149,19 @@ class Scene:
                lambda: self.sent_to(_MULTIHOMED), [vtep for vtep in _LEAVES if vtep != used])
         expect(report, "GoBGP has the local MAC", self.is_advertised, True)
 
+    def addresses(self) -> None:
+        station, addresses = numbered.address(_LOCAL), (socket.inet_aton("10.0.10.5"), socket.inet_aton("10.0.10.1"))
+        request = struct.pack("!HHBBH6s4s6x4s", 1, 0x0800, 6, 4, 1, mac_bytes(station), *addresses)
+
+        def has_route() -> bool:
+            return any(station in route and "10.0.10.5" in route for route in self.gobgp.routes(self.vtep))
+        with contextlib.closing(Port(self.vm, "eth0")) as vm:
+            vm.send(ethernet(BROADCAST, station, 0x0806, request))
+        expect(self.report, "the sender of an ARP request is advertised with its address", has_route, True)
+        self.gateway.cli("suppression", "flush", "--all")
+        expect(self.report, "and without it once the address is forgotten",
+               lambda: (has_route(), self.is_advertised()), (False, True))
+
     def segments(self) -> None:
         """The segments for which FRR gives the kernel no next-hop group. GoBGP's CLI cannot make a single-active one."""
         first, second = _LEAVES
@@ -263,6 +279,7 @@ def run(report: Report) -> None:
         with mock.patch.dict(os.environ, SLUICED=_confined(lab, scene.frr.folder)):
             scene.start()
             scene.routes()
+            scene.addresses()
             scene.segments()
             scene.tools()
             scene.restarts()

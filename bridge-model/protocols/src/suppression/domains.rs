@@ -1,4 +1,4 @@
-//! The learning domains of one host that have `neighborSuppression`, kept up to date by the changes of its tables.
+//! The learning domains of one host that learn IP addresses, for `neighborSuppression` or for EVPN, kept up to date by the changes of its tables.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,6 +14,8 @@ use super::Seeds;
 pub struct Domains {
     /// The ageing time of each domain.
     pub ageing: SharedMap<Fid, Duration>,
+    /// The domains among them that answer no request.
+    pub snooping: SharedMap<Fid, ()>,
     /// The IP addresses of the domains' static MACs.
     pub seeds: Seeds,
     fids: SharedVec<FidTable>,
@@ -32,7 +34,13 @@ impl Domains {
     pub fn follow(&mut self, site: &Topology, tables: &Tables, numbering: &Numbering) {
         let mut stale = BTreeSet::new();
         for fid in tables.fids.changed(&self.fids).flat_map(u16::try_from).map(Fid) {
-            if let Some(table) = tables.fids.get(fid.index()).filter(|table| table.suppress) {
+            let table = tables.fids.get(fid.index());
+            if table.is_some_and(|table| table.snoops) {
+                self.snooping.insert(fid, ());
+            } else {
+                self.snooping.remove(&fid);
+            }
+            if let Some(table) = table.filter(|table| table.suppress || table.snoops) {
                 self.ageing.insert(fid, table.ageing);
                 stale.insert(fid);
             } else if self.ageing.remove(&fid).is_some() {

@@ -89,6 +89,8 @@ pub struct Cache {
     /// The number of learned entries in each learning domain.
     learned: BTreeMap<Fid, usize>,
     seeds: Seeds,
+    /// Rises whenever [`Self::owners`] may have changed.
+    version: u64,
 }
 
 impl Cache {
@@ -124,7 +126,9 @@ impl Cache {
         }
         let mut is_new_owner = false;
         if let Some(known) = self.entries.get_mut(&key) {
+            let before = known.mac;
             known.record_claim(now, message.mac, message.claim);
+            self.version += u64::from(known.mac != before);
             is_new_owner = known.mac == message.mac && known.is_contested(now);
             actions.extend(publish(key, known, now));
         }
@@ -156,6 +160,7 @@ impl Cache {
         let count = self.learned.entry(key.fid).or_default();
         if *count < Self::CAPACITY_OF_DOMAIN {
             *count += 1;
+            self.version += 1;
             self.entries.insert(key, Known::new(mac));
         }
     }
@@ -175,7 +180,7 @@ impl Cache {
             known.seed(new);
             actions.extend(publish(new.key, known, now));
         }
-        self.seeds = seeds;
+        (self.seeds, self.version) = (seeds, self.version + 1);
         actions
     }
 
@@ -186,6 +191,7 @@ impl Cache {
         if self.seeds.contains(key) {
             return None;
         }
+        self.version += 1;
         let Some(mac) = mac else {
             let known = is_seeded?.then(|| self.entries.remove(&key))??;
             return known.published.map(|_| Action::Flood(key));
@@ -229,6 +235,16 @@ impl Cache {
         self.entries.iter().map(move |(key, known)| known.entry(*key, now))
     }
 
+    /// The MAC that last had each address, whether or not it is confirmed.
+    pub fn owners(&self) -> impl Iterator<Item = (Key, MacAddr)> {
+        self.entries.iter().map(|(key, known)| (*key, known.mac))
+    }
+
+    /// A number that is the same for as long as [`Self::owners`] is.
+    pub const fn version(&self) -> u64 {
+        self.version
+    }
+
     /// Removes learned entries.
     fn remove(&mut self, is_gone: impl Fn(Key, &Known) -> bool) -> Vec<Action> {
         let mut actions = Vec::new();
@@ -236,6 +252,7 @@ impl Cache {
             let stays = known.is_seeded || !is_gone(*key, known);
             if !stays {
                 uncount(&mut self.learned, key.fid);
+                self.version += 1;
                 actions.extend(known.published.map(|_| Action::Flood(*key)));
             }
             stays

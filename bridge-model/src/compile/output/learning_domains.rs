@@ -33,6 +33,8 @@ pub struct FidTable {
     pub flood_group: Option<FloodGroup>,
     /// Whether ARP and ND requests for known neighbours are answered locally (`neighborSuppression`).
     pub suppress: bool,
+    /// Whether the addresses in ARP and ND are learned although no request is answered, for EVPN to advertise them.
+    pub snoops: bool,
     /// The bridge's effective MTU: the largest layer 3 packet that all of its tunnels carry, in bytes. `None` without
     /// tunnels. Peers without a path do not count.
     pub tunnel_mtu: Option<u16>,

@@ -8,13 +8,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bridge_model::compile::Learned;
-use bridge_model::topology::{Kind, ObjectRef};
+use bridge_model::topology::{ControlPlane, Kind, ObjectRef};
 use bridge_model::types::{Fid, Name, Vni};
 use fabric::{Bindings, Fabric, Health, Zone};
 use parking_lot::MutexGuard;
 use pmd_config::node;
 
 use super::adapter::{self, Adapter};
+use super::addresses::AddressSync;
 use super::bindings::BindingSync;
 use super::ports::Ports;
 use super::table::{Scan, Table};
@@ -65,6 +66,7 @@ pub(super) struct Driver {
 struct Run {
     adapter: Option<Adapter>,
     ports: Ports,
+    addresses: AddressSync,
     scan: Option<Scan>,
     is_scan_due: bool,
     was_up: bool,
@@ -160,6 +162,9 @@ impl Driver {
                 self.run.is_scan_due |= before != after;
             }
         }
+        if old.vnis != new.vnis {
+            self.run.addresses = AddressSync::default();
+        }
         let renumbered = old.vnis.iter().filter(|(fid, vni)| new.vnis.get(fid) != Some(vni));
         self.forget(&renumbered.map(|(fid, _)| *fid).collect());
     }
@@ -194,7 +199,11 @@ impl Driver {
                     .any(|(host, ..)| *host == site.view.host);
             fabric.set_ready(self.run.ports.can_deliver && !is_leaving);
         }
+        self.run.addresses.follow(&self.run.ports.vnis, fabric);
         if self.run.review.is_due(now, REVIEW) {
+            if fabric.zone().source == ControlPlane::Evpn {
+                self.run.addresses.ask(&self.shared);
+            }
             self.review(site, fabric);
             self.report(now, fabric);
         }

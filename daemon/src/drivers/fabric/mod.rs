@@ -3,6 +3,7 @@
 //! The thread locks the hub before the learner, and holds the learner's lock for at most one batch of MACs.
 
 mod adapter;
+mod addresses;
 mod bindings;
 mod driver;
 mod ports;

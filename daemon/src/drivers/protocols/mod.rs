@@ -61,8 +61,10 @@ pub struct Facts {
     pub table: UnderlayTable,
     /// Counter slot and port name of each underlay link.
     pub ports: Vec<Option<(PortSlot, Name)>>,
-    /// Ageing time of each domain with `neighborSuppression`, by fid.
+    /// Ageing time of each domain that learns IP addresses, by fid.
     pub suppress: SharedMap<Fid, Duration>,
+    /// The domains among them that answer no request.
+    pub snooping: SharedMap<Fid, ()>,
     /// The addresses that the site gives to static MACs in those domains.
     pub seeds: Seeds,
     /// The LAGs, each with its counter slot.
@@ -106,6 +108,7 @@ impl Facts {
             image,
             table: protocol_table(&tables.underlay),
             suppress: SharedMap::new(),
+            snooping: SharedMap::new(),
             seeds: Seeds::default(),
             withdrawn,
         }
@@ -114,7 +117,12 @@ impl Facts {
     /// Adds the domains that suppress ARP and ND.
     #[must_use]
     pub fn suppressing(self, domains: &Domains) -> Self {
-        Self { suppress: domains.ageing.clone(), seeds: domains.seeds.clone(), ..self }
+        Self {
+            suppress: domains.ageing.clone(),
+            snooping: domains.snooping.clone(),
+            seeds: domains.seeds.clone(),
+            ..self
+        }
     }
 }
 
@@ -133,7 +141,7 @@ fn protocol_table(table: &UnderlayTable) -> UnderlayTable {
     }
 }
 
-/// A frame that makes switches relearn, with the learning domain and bridge port to send it to.
+/// A frame that is sent at a limited pace, usually to make switches relearn, with the learning domain and bridge port to send it to.
 pub type Announcement = (Fid, BridgePortId, Content);
 
 /// The frame of an [`Announcement`].
@@ -143,6 +151,8 @@ pub enum Content {
     Rarp(MacAddr, Mark),
     /// An IGMP or MLD query. Other hosts do not learn its source.
     Query(Arc<[u8]>),
+    /// A loop probe that is passed on into a tunnel.
+    Probe(Arc<[u8]>),
 }
 
 /// A command from the control thread to the protocol thread.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::suppression::Handling;
+use bridge_model::types::{Fid, SharedMap};
 use cluster::inbox::Inbox;
 use fwd::{LiveState, ProtocolFrame};
 use protocols::suppression::{Action, Cache};
@@ -13,19 +14,23 @@ use crate::state::suppression::Request;
 
 pub(super) struct Suppression {
     cache: Cache,
+    /// The domains that answer no request.
+    snooping: SharedMap<Fid, ()>,
     live: Arc<LiveState>,
     requests: Arc<Inbox<Request>>,
 }
 
 impl Suppression {
     pub(super) fn new(live: Arc<LiveState>, requests: Arc<Inbox<Request>>) -> Self {
-        Self { cache: Cache::default(), live, requests }
+        Self { cache: Cache::default(), snooping: SharedMap::new(), live, requests }
     }
 
     /// Loads the static IP-to-MAC bindings of a new site, and clears the entries learned in domains whose MACs were
     /// flushed.
     pub(super) fn configure(&mut self, now: Duration, facts: &mut Facts) {
-        let withdrawn = std::mem::take(&mut facts.withdrawn);
+        let mut withdrawn = std::mem::take(&mut facts.withdrawn);
+        withdrawn.extend(self.snooping.diff(&facts.snooping).into_iter().map(|(fid, ..)| *fid));
+        self.snooping = facts.snooping.clone();
         let mut actions = Vec::new();
         if !withdrawn.is_empty() {
             actions = self.cache.flush(|key| withdrawn.contains(&key.fid));
@@ -58,7 +63,13 @@ impl Suppression {
             match request {
                 Request::List(selection, reply) => {
                     let entries = self.cache.entries(now);
+                    let entries = entries.filter(|it| !self.snooping.contains_key(&it.key.fid));
                     let _ = reply.send(entries.filter(|it| selection.contains(it.key)).collect());
+                }
+                Request::Owners(known, reply) => {
+                    if known != Some(self.cache.version()) {
+                        let _ = reply.send((self.cache.version(), self.cache.owners().collect()));
+                    }
                 }
                 Request::Bind(bindings) => {
                     let bind = |(key, mac)| self.cache.bind(now, key, mac);
@@ -80,6 +91,7 @@ impl Suppression {
         let mut request = None;
         for action in actions {
             match action {
+                Action::Answer(key, _) if self.snooping.contains_key(&key.fid) => {}
                 Action::Answer(key, owner) => {
                     if !table.insert(key.fid, key.ip, owner.mac, owner.is_router) {
                         self.cache.record_table_full(key);

@@ -65,6 +65,7 @@ impl Transmitter {
                 Content::Rarp(mac, mark) => {
                     originator.inject_marked(fid, bridge_port, *mark, &rarp::announcement(*mac))
                 }
+                Content::Probe(frame) => originator.inject(fid, bridge_port, frame),
                 Content::Query(frame) => {
                     originator.inject_marked(fid, bridge_port, Mark::REDIRECTED.flooded(), frame)
                 }

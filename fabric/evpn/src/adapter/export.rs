@@ -64,7 +64,12 @@ impl State {
         }
     }
 
-    fn is_local(&self, vni: Vni, mac: IndividualMac) -> bool {
+    /// Whether FRR would notice a change of the VNI's entries, and the kernel has not just refused one.
+    pub(super) fn may_change(&self, vni: Vni) -> bool {
+        self.is_followed && !self.refused.contains(&Some(vni))
+    }
+
+    pub(super) fn is_local(&self, vni: Vni, mac: IndividualMac) -> bool {
         self.local.get(&vni).is_some_and(|macs| macs.contains(&mac))
     }
 }
@@ -72,7 +77,8 @@ impl State {
 impl Adapter {
     /// Whether [`Self::requests`] has pending work.
     pub(crate) fn has_work(&self) -> bool {
-        self.site.is_some() && !(self.changed.devices.is_empty() && self.export.pending.is_empty())
+        let has_entries = !self.export.pending.is_empty() || !self.changed.neighbors.is_empty();
+        self.site.is_some() && (has_entries || !self.changed.devices.is_empty())
     }
 
     pub(super) fn record_probe(&mut self, probe: &Probe) {
@@ -81,6 +87,7 @@ impl Adapter {
             export.unconfirmed = [Vec::new(), std::mem::take(&mut export.unconfirmed[0])];
             if !export.is_followed {
                 export.pending.extend(self.mirror.local_macs());
+                self.changed.neighbors.extend(self.mirror.local_neighbors());
                 self.changed.devices.extend(self.mirror.vnis());
                 self.changed.devices.extend(&self.vnis);
             }
@@ -94,7 +101,7 @@ impl Adapter {
         macs.filter_map(|(vni, mac)| Some(Request::Advertise(vni, self.port(vni)?, mac))).collect()
     }
 
-    fn port(&self, vni: Vni) -> Option<IfIndex> {
+    pub(super) fn port(&self, vni: Vni) -> Option<IfIndex> {
         let port = Device(vni, Role::Port);
         Some(self.mirror.link(port).filter(|_| self.is_enabled(port))?.index)
     }
@@ -127,7 +134,9 @@ impl Adapter {
         for _ in 0..MAC_BATCH {
             let Some((vni, mac)) = self.export.pending.pop_first() else { break };
             requests.extend(self.mac_request(vni, mac));
+            self.review_addresses(vni, mac);
         }
+        requests.extend(self.address_requests());
         if !devices.is_empty() {
             self.bgp.record_activity(now);
         }
@@ -169,6 +178,7 @@ impl Adapter {
                 .devices
                 .extend(std::mem::take(&mut self.export.refused).into_iter().flatten());
             self.export.pending.extend(self.mirror.local_macs());
+            self.changed.neighbors.extend(self.mirror.local_neighbors());
             self.export.retry_at = now + RETRY;
         }
     }

@@ -25,6 +25,7 @@ pub(super) struct Changed {
     pub macs: BTreeSet<(Vni, IndividualMac)>,
     /// Local MACs that were removed from the kernel FDB. These removals are not reported to the host.
     pub unadvertised: Vec<(Vni, IndividualMac)>,
+    pub neighbors: BTreeSet<(Vni, IpAddr)>,
     pub next_hops: bool,
     pub routes: bool,
 }
@@ -38,6 +39,7 @@ struct Tables {
     owners: BTreeMap<IpAddr, IndividualMac>,
     /// Reverse index of `owners`, by MAC.
     addresses: BTreeSet<(IndividualMac, IpAddr)>,
+    local_neighbors: BTreeMap<IpAddr, IndividualMac>,
 }
 
 #[derive(Debug, Default)]
@@ -72,6 +74,18 @@ impl Mirror {
 
     pub(super) fn side(&self, vni: Vni, mac: IndividualMac) -> Option<Side> {
         self.tables.get(&vni)?.sides.get(&mac).copied()
+    }
+
+    /// The MAC of an address in the neighbour table, and whether the entry is this host's or FRR's.
+    pub(super) fn neighbor(&self, vni: Vni, ip: IpAddr) -> Option<(IndividualMac, Side)> {
+        let tables = self.tables.get(&vni)?;
+        let local = tables.local_neighbors.get(&ip).map(|mac| (*mac, Side::Local));
+        local.or_else(|| Some((*tables.owners.get(&ip)?, Side::Remote)))
+    }
+
+    pub(super) fn local_neighbors(&self) -> impl Iterator<Item = (Vni, IpAddr)> {
+        let tables = self.tables.iter();
+        tables.flat_map(|(vni, tables)| tables.local_neighbors.keys().map(|ip| (*vni, *ip)))
     }
 
     pub(super) fn local_macs(&self) -> impl Iterator<Item = (Vni, IndividualMac)> {
@@ -165,6 +179,7 @@ impl Mirror {
                 tables.sides.clear();
                 tables.owners.clear();
                 tables.addresses.clear();
+                tables.local_neighbors.clear();
             }
             Role::Port => tables.sides.retain(|_, side| *side != Side::Local),
             Role::Vxlan => {
@@ -222,15 +237,10 @@ impl Mirror {
                 changed.macs.insert((vni, mac));
             }
             (Role::Bridge, Entry::Neighbor(ip, mac)) => {
-                let mac = mac.filter(|_| is_present);
-                if let Some(former) = set(&mut tables.owners, ip, mac) {
-                    tables.addresses.remove(&(former, ip));
-                    changed.macs.insert((vni, former));
-                }
-                if let Some(mac) = mac {
-                    tables.addresses.insert((mac, ip));
-                    changed.macs.insert((vni, mac));
-                }
+                tables.set_neighbor((vni, ip), None, mac.filter(|_| is_present), changed);
+            }
+            (Role::Bridge, Entry::LocalNeighbor(ip, mac)) => {
+                tables.set_neighbor((vni, ip), is_present.then_some(mac), None, changed);
             }
             _ => {}
         }
@@ -238,6 +248,25 @@ impl Mirror {
 }
 
 impl Tables {
+    fn set_neighbor(
+        &mut self,
+        (vni, ip): (Vni, IpAddr),
+        local: Option<IndividualMac>,
+        remote: Option<IndividualMac>,
+        changed: &mut Changed,
+    ) {
+        changed.neighbors.insert((vni, ip));
+        set(&mut self.local_neighbors, ip, local);
+        if let Some(former) = set(&mut self.owners, ip, remote) {
+            self.addresses.remove(&(former, ip));
+            changed.macs.insert((vni, former));
+        }
+        if let Some(mac) = remote {
+            self.addresses.insert((mac, ip));
+            changed.macs.insert((vni, mac));
+        }
+    }
+
     fn touch(&self, vni: Vni, changed: &mut Changed) {
         changed.peers.extend(self.peers.iter().map(|vtep| (vni, *vtep)));
         changed.macs.extend(self.sides.keys().map(|mac| (vni, *mac)));

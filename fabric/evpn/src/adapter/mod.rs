@@ -1,6 +1,7 @@
 //! Synchronises the kernel's mirror devices with the host, without I/O or a clock. Inputs mark entries as changed;
 //! `export` turns the changes into kernel requests, and `import` into updates for the host.
 
+mod addresses;
 mod anycast;
 mod bgp;
 mod export;
@@ -32,6 +33,7 @@ pub(crate) struct Adapter {
     /// The number of probes in a row in which FRR has not advertised the anycast address.
     anycast_misses: u32,
     export: export::State,
+    addresses: addresses::State,
     import: import::State,
     placement: placement::State,
     problems: BTreeMap<&'static str, String>,
@@ -42,7 +44,11 @@ impl Adapter {
     pub(crate) fn event(&mut self, event: Event) {
         match event {
             Event::Site(site) => self.set_site(site),
-            Event::Mac(vni, mac) => self.export.add(vni, mac),
+            Event::Mac(vni, mac) => {
+                self.export.add(vni, mac);
+                self.claim_addresses(vni, mac);
+            }
+            Event::Address(vni, ip, mac) => self.set_address(vni, ip, mac),
             Event::MacGone(vni, mac) => self.export.remove(vni, mac),
             Event::Synced => self.export.complete(self.mirror.local_macs()),
         }

@@ -166,6 +166,30 @@ fn peer_withdrawal_is_reported_after_two_successful_frr_probes() {
 }
 
 #[test]
+fn address_is_advertised_while_its_mac_is_local_and_yields_to_a_newer_route() {
+    let mut rig = Rig::up();
+    let (bind, unbind) =
+        (Request::Bind(vni(), BRIDGE, ip(50), mac()), Request::Unbind(vni(), BRIDGE, ip(50)));
+    let local = || [bridged(PORT), Object::Entry(BRIDGE, Entry::LocalNeighbor(ip(50), mac()))];
+    assert_eq!(rig.event(Event::Address(vni(), ip(50), Some(mac()))), []);
+    assert_eq!(rig.event(Event::Mac(vni(), mac())), [Request::Advertise(vni(), PORT, mac()), bind]);
+    rig.add(local());
+    assert_eq!(rig.requests(), []);
+    assert_eq!(rig.event(Event::Address(vni(), ip(50), None)), [unbind]);
+
+    rig.event(Event::Address(vni(), ip(50), Some(mac())));
+    let vm = MacAddr::new([2, 0, 0, 0, 0, 2]).try_into().unwrap();
+    rig.add([Object::Entry(BRIDGE, Entry::Neighbor(ip(50), Some(vm)))]);
+    assert_eq!(rig.requests(), []);
+
+    rig.add(local());
+    assert_eq!(
+        rig.event(Event::MacGone(vni(), mac())),
+        [Request::Withdraw(vni(), PORT, mac()), unbind]
+    );
+}
+
+#[test]
 fn frr_restart_removes_only_peers_that_do_not_return() {
     let mut rig = Rig::up();
     rig.add([peer(8), peer(9)]);

@@ -108,11 +108,14 @@ fn entry(payload: &[u8]) -> Option<Object> {
     let lladdr = attributes.array(libc::NDA_LLADDR);
     let mac = lladdr.and_then(|lladdr| MacAddr::new(lladdr).try_into().ok());
     let destination = attributes.address(libc::NDA_DST);
+    let is_permanent = u16::from_ne_bytes([state_0, state_1]) & libc::NUD_PERMANENT != 0;
     let entry = if family != uapi::AF_BRIDGE {
-        Entry::Neighbor(destination?, mac.filter(|_| flags & uapi::NTF_EXT_LEARNED != 0))
+        match (mac, flags & uapi::NTF_EXT_LEARNED != 0) {
+            (Some(mac), false) if is_permanent => Entry::LocalNeighbor(destination?, mac),
+            (mac, is_remote) => Entry::Neighbor(destination?, mac.filter(|_| is_remote)),
+        }
     } else if attributes.get(uapi::NDA_MASTER).is_some() {
         // A permanent entry is a port's own address. One with a VLAN is the kernel's copy for the default VLAN.
-        let is_permanent = u16::from_ne_bytes([state_0, state_1]) & libc::NUD_PERMANENT != 0;
         if is_permanent || attributes.get(libc::NDA_VLAN).is_some() {
             return None;
         }

@@ -29,6 +29,10 @@ pub(super) fn request(request: Request, sequence: u32) -> Vec<u8> {
         }
         Request::Advertise(_, port, mac) => one(libc::RTM_NEWNEIGH, upsert, entry(port, mac)),
         Request::Withdraw(_, port, mac) => one(libc::RTM_DELNEIGH, 0, entry(port, mac)),
+        Request::Bind(_, bridge, ip, mac) => {
+            one(libc::RTM_NEWNEIGH, upsert, neighbor(bridge, ip, Some(mac)))
+        }
+        Request::Unbind(_, bridge, ip) => one(libc::RTM_DELNEIGH, 0, neighbor(bridge, ip, None)),
         Request::AddAnycast(tap, address) => {
             // The kernel announces a new IPv6 address only after a moment, in which the request may be repeated.
             let flags = if address.is_ipv4() { NLM_F_CREATE | NLM_F_EXCL } else { upsert };
@@ -126,6 +130,20 @@ fn entry(port: IfIndex, mac: IndividualMac) -> Vec<u8> {
         &emitted(&bytes(libc::NDA_LLADDR, &mac.get().octets())),
     ]
     .concat()
+}
+
+/// Encodes an `ndmsg` for a neighbour entry. It is permanent, so the kernel neither probes it nor counts it against
+/// `gc_thresh3`.
+fn neighbor(bridge: IfIndex, ip: IpAddr, mac: Option<IndividualMac>) -> Vec<u8> {
+    let (family, address) = match ip {
+        IpAddr::V4(ip) => (uapi::AF_INET, bytes(libc::NDA_DST, &ip.octets())),
+        IpAddr::V6(ip) => (uapi::AF_INET6, bytes(libc::NDA_DST, &ip.octets())),
+    };
+    let mut attributes = vec![address];
+    attributes.extend(mac.map(|mac| bytes(libc::NDA_LLADDR, &mac.get().octets())));
+    let state = libc::NUD_PERMANENT.to_ne_bytes();
+    [&[family, 0, 0, 0][..], &bridge.to_ne_bytes(), &state, &[0, 0], &emitted(&&attributes[..])]
+        .concat()
 }
 
 /// Encodes an `ifaddrmsg` for the anycast address, as a /32 or /128 on the tap.

@@ -295,6 +295,11 @@ fn fid_table(
         flood,
         flood_group: None,
         suppress: bridge.is_some_and(|bridge| bridge.neighbor_suppression),
+        snoops: bridge.is_some_and(|bridge| {
+            !bridge.neighbor_suppression
+                && bridge.vni.is_some()
+                && local.topology.runs_evpn(&local.view.host)
+        }),
         tunnel_mtu,
         clamp_mss: bridge.is_some_and(|bridge| bridge.mss_clamp),
         is_transit: matches!(domain, Domain::Transit(..)),

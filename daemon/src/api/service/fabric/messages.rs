@@ -58,6 +58,8 @@ pub(super) fn events(session: &str, events: Vec<Event>) -> v1::AttachControllerR
             Event::Mac(vni, address) => response.macs.push(mac((vni, address.get()))),
             Event::MacGone(vni, address) => response.removed_macs.push(mac((vni, address.get()))),
             Event::Synced => response.synced = true,
+            // Only EVPN gets addresses.
+            Event::Address(..) => {}
         }
     }
     response

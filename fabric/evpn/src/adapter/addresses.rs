@@ -1,0 +1,83 @@
+//! Exports the IP addresses of local MACs as neighbour entries, of which FRR makes MAC/IP routes.
+//!
+//! Hypervisors that share an anycast gateway need these routes: the reply to an ARP request from the shared MAC may go to
+//! any of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr};
+
+use bridge_model::types::{IndividualMac, Vni};
+
+use super::Adapter;
+use super::mirror::Side;
+use crate::kernel::{Device, Request, Role};
+
+const BATCH: usize = 4096;
+
+/// The addresses that the host has learned, of local and of remote MACs.
+#[derive(Debug, Default)]
+pub(super) struct State {
+    owners: BTreeMap<(Vni, IpAddr), IndividualMac>,
+    /// Reverse index of `owners`.
+    by_mac: BTreeSet<(Vni, IndividualMac, IpAddr)>,
+    /// Addresses whose MAC or its place was learned more recently than any route for them. Only these replace a remote
+    /// entry, as with MACs.
+    fresh: BTreeSet<(Vni, IpAddr)>,
+}
+
+impl State {
+    fn of_mac(&self, vni: Vni, mac: IndividualMac) -> impl Iterator<Item = (Vni, IpAddr)> {
+        let from = self.by_mac.range((vni, mac, Ipv4Addr::UNSPECIFIED.into())..);
+        from.take_while(move |it| (it.0, it.1) == (vni, mac)).map(|it| (it.0, it.2))
+    }
+}
+
+impl Adapter {
+    pub(super) fn set_address(&mut self, vni: Vni, ip: IpAddr, mac: Option<IndividualMac>) {
+        let state = &mut self.addresses;
+        if let Some(former) = state.owners.remove(&(vni, ip)) {
+            state.by_mac.remove(&(vni, former, ip));
+            state.fresh.remove(&(vni, ip));
+        }
+        if let Some(mac) = mac {
+            state.owners.insert((vni, ip), mac);
+            state.by_mac.insert((vni, mac, ip));
+            state.fresh.insert((vni, ip));
+        }
+        self.changed.neighbors.insert((vni, ip));
+    }
+
+    /// Records that a MAC has become local, so that its addresses follow it.
+    pub(super) fn claim_addresses(&mut self, vni: Vni, mac: IndividualMac) {
+        let claimed: Vec<_> = self.addresses.of_mac(vni, mac).collect();
+        self.addresses.fresh.extend(claimed);
+    }
+
+    pub(super) fn review_addresses(&mut self, vni: Vni, mac: IndividualMac) {
+        self.changed.neighbors.extend(self.addresses.of_mac(vni, mac));
+    }
+
+    pub(super) fn address_requests(&mut self) -> Vec<Request> {
+        let due: Vec<_> =
+            std::iter::from_fn(|| self.changed.neighbors.pop_first()).take(BATCH).collect();
+        due.into_iter().filter_map(|(vni, ip)| self.address_request(vni, ip)).collect()
+    }
+
+    fn address_request(&mut self, vni: Vni, ip: IpAddr) -> Option<Request> {
+        self.port(vni).filter(|_| self.export.may_change(vni))?;
+        let bridge = self.mirror.link(Device(vni, Role::Bridge))?.index;
+        let owner = self.addresses.owners.get(&(vni, ip)).copied();
+        let entry = self.mirror.neighbor(vni, ip);
+        let Some(mac) = owner.filter(|mac| self.export.is_local(vni, *mac)) else {
+            return matches!(entry, Some((_, Side::Local)))
+                .then_some(Request::Unbind(vni, bridge, ip));
+        };
+        let is_fresh = self.addresses.fresh.remove(&(vni, ip));
+        let is_due = match entry {
+            None => true,
+            Some((known, Side::Local)) => known != mac,
+            Some((_, Side::Remote | Side::Sticky)) => is_fresh,
+        };
+        is_due.then_some(Request::Bind(vni, bridge, ip, mac))
+    }
+}
