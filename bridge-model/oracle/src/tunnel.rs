@@ -53,8 +53,12 @@ pub(super) struct Decapsulated {
 }
 
 impl Site {
-    /// U10: identifies the peer and the bridge of a tunnel packet, and decapsulates it.
-    pub(super) fn decapsulate(&self, outer: &Outer<'_>) -> Result<Decapsulated, DropReason> {
+    /// U10: identifies the peer and the bridge of a tunnel packet, and decapsulates it. Returns `None` for a loop probe,
+    /// which is consumed.
+    pub(super) fn decapsulate(
+        &self,
+        outer: &Outer<'_>,
+    ) -> Result<Option<Decapsulated>, DropReason> {
         let inner = match outer.datagram {
             Some(datagram) => tunnel::vxlan(datagram.payload),
             None => tunnel::gre(outer.packet.payload),
@@ -99,12 +103,17 @@ impl Site {
             return Err(DropReason::VtepUnknown);
         }
         let bridge_port = bridge_port.unwrap_or_else(|| peer.bridge_port());
+        let class =
+            Header::parse(inner.frame).ok().and_then(|it| reserved::classify(inner.frame, &it));
+        if class == Some(ReservedClass::Probe) {
+            return Ok(None);
+        }
         let mut frame = self.admit_inner(bridge, &peer, bridge_port, &inner, outer.packet.ecn)?;
         if outer.packet.destination.is_multicast() {
             // G4: every host receives a multicast packet, so mark it as flooded.
             frame.mark = Mark::NONE.flooded();
         }
-        Ok(frame)
+        Ok(Some(frame))
     }
 
     /// Returns the bridge port of the source segment in a frame's mark, if the bridge has that segment here and the

@@ -100,9 +100,10 @@ impl Site {
         let packet = transit.frame.get(HEADER_LEN + popped * TAG_LEN..).unwrap_or_default();
         let done = |outcome| Ok(Received::Done(outcome, Vec::new()));
         match self.classify_packet(link, transit, packet)? {
-            Verdict::Tunnel(outer) => {
-                self.decapsulate(&outer).map(|inner| Received::Decapsulated(Box::new(inner)))
-            }
+            Verdict::Tunnel(outer) => match self.decapsulate(&outer)? {
+                Some(inner) => Ok(Received::Decapsulated(Box::new(inner))),
+                None => done(Outcome::Consumed(PuntReason::LoopProbe)),
+            },
             Verdict::Fragment => Ok(Received::Fragment(
                 link.kernel.map(|kernel| self.send_to_kernel(transit, kernel)),
             )),

@@ -27,6 +27,7 @@ mod silent_lag_members;
 mod site_file;
 mod transit;
 mod trunk_probes;
+mod tunnel_probes;
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, mpsc};
@@ -325,6 +326,9 @@ impl Control {
         }
         if !punts.passed_on.is_empty() {
             self.protocol.probe(std::mem::take(&mut punts.passed_on));
+        }
+        if !punts.tunnelled.is_empty() {
+            self.protocol.announcer()(std::mem::take(&mut punts.tunnelled));
         }
         let Some(first) = scopes.first() else { return };
         // Per-VLAN spanning trees signal one change per VLAN. Changes that arrive together make one flush.

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::catalog::reason::DropReason;
-use bridge_model::compile::{Blocked, Location, Numbering, ProbedPort};
+use bridge_model::compile::{Blocked, Location, NameHash, Numbering, ProbedPort};
 use bridge_model::key::ClusterKey;
 use bridge_model::replicated::ClusterId;
 use bridge_model::topology::{Binding, Kind, ObjectRef, Topology, VlanSet};
 use bridge_model::types::{Name, Revision, VlanId};
 use fwd::PuntFrame;
 use fwd::counters::Owner;
-use protocols::loop_detect::{LoopDetector, MacLocation};
+use protocols::loop_detect::{Block, LoopDetector, MacLocation};
 use protocols::stp::guard::{Guard, Guards, Violation};
 use protocols::stp::pvid::Inconsistencies;
 use tracing::field::display;
@@ -21,8 +21,8 @@ use tracing::field::display;
 use super::compiler::Compiler;
 use super::flapping::PinnedMacs;
 use crate::drivers::protocols::{Outgoing, ProtocolHandle};
-use crate::state::Shared;
 use crate::state::conditions::{Condition, Reason};
+use crate::state::{Shared, SiteView};
 
 /// Interval at which the conditions are refreshed.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
@@ -36,7 +36,7 @@ type BlockedPorts = BTreeMap<Name, Blocked>;
 #[derive(Debug)]
 pub struct PortProtection {
     shared: Arc<Shared>,
-    loops: LoopDetector,
+    pub(super) loops: LoopDetector,
     guards: Guards,
     inconsistencies: Inconsistencies,
     pinned: PinnedMacs,
@@ -86,23 +86,24 @@ impl PortProtection {
     }
 
     /// Returns one condition for each affected port and reason: loop, guard violation or PVID mismatch.
-    fn conditions(&self, now: Duration, topology: &Topology) -> Vec<Condition> {
+    fn conditions(&self, now: Duration, site: &SiteView) -> Vec<Condition> {
+        let topology = &site.topology;
         let mut all: BTreeMap<(Reason, String), Vec<String>> = BTreeMap::new();
         for (port, block) in self.loops.blocks() {
             let what = match block.origin.vid {
                 Some(vid) => format!("VLAN {vid} is blocked"),
                 None => "the port is blocked".to_owned(),
             };
-            let from = if block.other_end == block.origin {
-                "this port".to_owned()
-            } else {
-                block.other_end.describe(topology).to_string()
-            };
+            let path = loop_path(site, block);
             let left = block.ends().saturating_sub(now).as_secs();
             let message = format!(
-                "{what}: a loop probe sent on {from} came back here; the block expires in {left} s unless another probe does"
+                "{what}: a loop probe {path}; the block expires in {left} s unless another probe does"
             );
             all.entry((Reason::LoopCut, object(topology, port))).or_default().push(message);
+        }
+        for (trunk, vid) in self.loops.reflections() {
+            let message = format!("VLAN {vid} returns its own loop probes");
+            all.entry((Reason::VlanReflects, object(topology, trunk))).or_default().push(message);
         }
         for violation in self.guards.violations() {
             let message = violation_text(now, violation);
@@ -127,12 +128,6 @@ impl PortProtection {
             Condition::new(reason, object, message)
         });
         conditions.collect()
-    }
-
-    /// Processes a received loop probe, from this host or another. Returns false if it is not of this cluster.
-    pub(super) fn take_probe(&mut self, now: Duration, frame: &PuntFrame) -> bool {
-        let taken = self.loops.frame(now, frame.interface, &frame.bytes);
-        taken.inspect_err(|why| tracing::debug!(%why, "loop probe ignored")).is_ok()
     }
 
     /// Processes a BPDU that arrived on the interface `binding`, if that is a trunk.
@@ -182,7 +177,7 @@ impl PortProtection {
     pub(super) fn describe(&mut self, now: Duration, numbering: &Numbering) {
         self.described = now;
         let site = self.shared.site();
-        let mut conditions = self.conditions(now, &site.topology);
+        let mut conditions = self.conditions(now, &site);
         let held = self.shared.learning.lock().learner.pinned().to_vec();
         let runs_evpn = site.topology.runs_evpn(&site.view.host);
         conditions.extend(self.pinned.describe(&held, &site.topology, numbering, runs_evpn));
@@ -204,7 +199,7 @@ impl PortProtection {
 
     /// Logs the ports and VLANs that became blocked or unblocked.
     pub(super) fn log_changes(&self, now: Duration, before: &BlockedPorts, after: &BlockedPorts) {
-        let topology = &self.shared.site().topology;
+        let site = self.shared.site();
         let is_new = |port: &Name, vid: Option<VlanId>, reason: DropReason| {
             let blocked = before.get(port);
             let was = blocked.and_then(|blocked| match vid {
@@ -215,9 +210,9 @@ impl PortProtection {
         };
         for (port, block) in self.loops.blocks() {
             if is_new(port, block.origin.vid, DropReason::LoopCut) {
-                let (place, other) =
-                    (block.origin.describe(topology), block.other_end.describe(topology));
-                tracing::error!(%place, %other, "loop detected: blocked the port on which the probe came back");
+                let (place, probe) =
+                    (block.origin.describe(&site.topology), loop_path(&site, block));
+                tracing::error!(%place, probe, "loop detected: blocked one of its ends");
             }
         }
         for violation in self.guards.violations() {
@@ -241,6 +236,24 @@ impl PortProtection {
                 tracing::info!(%port, vids, "no longer blocked");
             }
         }
+    }
+}
+
+/// Says where the probe that showed a loop was sent, and where it came back.
+fn loop_path(site: &SiteView, block: &Block) -> String {
+    let Some(via) = block.via else {
+        return if block.other_end == block.origin {
+            "sent on this port came back here".to_owned()
+        } else {
+            format!("sent on {} came back here", block.other_end.describe(&site.topology))
+        };
+    };
+    match site.tables.underlay.peers.iter().find(|peer| NameHash::of(&peer.name) == via) {
+        Some(peer) if peer.is_host => {
+            format!("sent here came back from a VTEP, by way of {}", peer.name)
+        }
+        Some(peer) => format!("sent here came back from the VTEP {} ({})", peer.name, peer.remote),
+        None => "sent here came back from a VTEP that is now removed".to_owned(),
     }
 }
 

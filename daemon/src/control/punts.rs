@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bridge_model::catalog::reason::{DropReason, PuntReason};
 use bridge_model::compile::{HostView, Scope};
+use bridge_model::topology::SendsTo;
 use bridge_model::types::Name;
 use fwd::counters::{CounterSlots, Owner, PortSlot};
 use fwd::{DropSample, PuntFrame};
@@ -14,11 +15,13 @@ use rtrb::Consumer;
 use super::compiler::Compiler;
 use super::protection::PortProtection;
 use super::trunk_probes::TrunkProbes;
+use super::tunnel_probes;
 use crate::drivers::claims::Mailbox;
-use crate::drivers::protocols::Outgoing;
+use crate::drivers::protocols::{Announcement, Outgoing};
 use crate::drivers::trunk_frames;
-use crate::state::Shared;
+use crate::state::tunnel_packet::Outer;
 use crate::state::workers::ticks_as_time;
+use crate::state::{Shared, SiteView};
 
 /// Maximum frames taken from one worker per iteration, so that a flood of them does not delay requests.
 const BATCH: usize = 256;
@@ -29,10 +32,12 @@ pub(super) struct Punts {
     frames: Vec<Consumer<PuntFrame>>,
     samples: Vec<Consumer<DropSample>>,
     snooper: Snooper,
-    /// The BPDUs that have arrived. The caller of `take_frames` empties this list and the next.
+    /// The BPDUs that have arrived. The caller of `take_frames` empties this list and the next two.
     pub(super) bpdus: Vec<PuntFrame>,
     /// The loop probes to send on, into or out of a pseudowire.
     pub(super) passed_on: Vec<Outgoing>,
+    /// The loop probes to send on into tunnels.
+    pub(super) tunnelled: Vec<Announcement>,
 }
 
 impl Punts {
@@ -48,6 +53,7 @@ impl Punts {
             snooper: Snooper::default(),
             bpdus: Vec::new(),
             passed_on: Vec::new(),
+            tunnelled: Vec::new(),
         }
     }
 
@@ -86,8 +92,8 @@ impl Punts {
                         let is_taken = trunk_frames::open(&site, &frame).is_some_and(|opened| {
                             trunk_probes.handle_frame(now, &opened) || claims.receive_frame(&opened)
                         });
-                        if !is_taken && protection.take_probe(now, &frame) {
-                            self.passed_on.extend(trunk_frames::pass_on(&site, &frame));
+                        if !is_taken {
+                            self.take_loop_probe(now, &site, protection, &frame);
                         }
                     }
                     // Ignore these: a trunk without a LAG runs no LACP, and frames with the other punt reasons arrive
@@ -106,6 +112,30 @@ impl Punts {
         }
         scopes.extend(self.snooper.due(now));
         scopes
+    }
+
+    fn take_loop_probe(
+        &mut self,
+        now: Duration,
+        site: &SiteView,
+        protection: &mut PortProtection,
+        frame: &PuntFrame,
+    ) {
+        let loops = &mut protection.loops;
+        let onward = if frame.bytes.starts_with(&wire::reserved::PROBE.octets()) {
+            let Err(why) = loops.frame(now, frame.interface, &frame.bytes) else {
+                return self.passed_on.extend(trunk_frames::pass_on(site, frame));
+            };
+            tracing::debug!(%why, "loop probe of another cluster, or forged");
+            loops.foreign_frame(now, frame.interface, &frame.bytes)
+        } else {
+            let Some((outer, inner)) = Outer::parse(&frame.bytes) else { return };
+            let Some((peer, bridge)) = tunnel_probes::ends(site, &outer) else { return };
+            // Only a VTEP that sends to the anycast address can miss the host that sent the probe.
+            let onward = loops.tunnel_frame(now, &peer.name, &bridge, inner);
+            onward.filter(|_| peer.sends_to == SendsTo::Anycast)
+        };
+        self.tunnelled.extend(onward.into_iter().flat_map(|it| tunnel_probes::copies(site, it)));
     }
 
     fn take_lldp(&self, now: Duration, slots: &CounterSlots, frame: &PuntFrame) {

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use bridge_model::compile::NameHash;
+
 use super::{Origin, PERIOD, QUIET};
 use crate::backoff::Backoff;
 
@@ -11,8 +13,10 @@ use crate::backoff::Backoff;
 pub struct Block {
     /// The blocked bridge port, on this host.
     pub origin: Origin,
-    /// The bridge port that sent the probe. It equals `origin` if the network behind that port reflects frames.
+    /// The bridge port that sent the probe. It equals `origin` if the probe came back there, or through a tunnel.
     pub other_end: Origin,
+    /// The peer from whose tunnel the probe came back.
+    pub via: Option<NameHash>,
     /// When the block began.
     pub since: Duration,
     /// The earliest end of the block.
@@ -45,9 +49,15 @@ impl Blocks {
         self.blocks.values()
     }
 
-    pub(super) fn block(&mut self, now: Duration, origin: Origin, other_end: Origin) {
+    pub(super) fn block(
+        &mut self,
+        now: Duration,
+        origin: Origin,
+        other_end: Origin,
+        via: Option<NameHash>,
+    ) {
         let until = self.backoff.block(now, origin);
-        let block = Block { origin, other_end, since: now, until, heard: now, probe_at: now };
+        let block = Block { origin, other_end, via, since: now, until, heard: now, probe_at: now };
         self.blocks.insert(origin, block);
     }
 

@@ -16,7 +16,7 @@ const WAIT: Duration = Duration::from_millis(100);
 const VLANS_MAX: usize = 256;
 
 /// Returns the VLANs on `host`'s trunks that the change from `before` to `after` newly links to a bridge that has at
-/// least one other port.
+/// least one other port or a tunnel.
 pub fn entering(before: &Topology, after: &Topology, host: &Name) -> Vec<(Name, VlanId)> {
     let is_new = |link: &&VlanLink| {
         let old = before.vlan_links.get(&link.key);
@@ -36,6 +36,7 @@ pub fn entering(before: &Topology, after: &Topology, host: &Name) -> Vec<(Name, 
     let joins = |link: &&&VlanLink| {
         index.links_of_bridge(&link.bridge).nth(1).is_some()
             || index.bound_ports(&link.bridge).next().is_some()
+            || index.tunnels_of_bridge(&link.bridge).next().is_some()
     };
     let trunks = |link: &VlanLink| {
         let key = link.key.clone();

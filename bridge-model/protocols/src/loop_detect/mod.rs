@@ -12,6 +12,8 @@
 //!   over and no probe has arrived for [`QUIET`], so a loop that still exists never carries data again.
 //! * A VLAN that a change links to a bridge probes before it passes data. If a path already joins
 //!   the two, it stays blocked.
+//! * A probe that returns through a tunnel blocks the bridge port that sent it: see the module `overlay`.
+//! * A probe that returns on the trunk VLAN that sent it blocks nothing, because one end host can send it back.
 //! * Ports of one Ethernet segment never forward to each other, so probes between them are ignored.
 //! * Suspicious MAC moves ([`LoopDetector::record_mac_move`]) trigger probes at once. Otherwise ports probe in
 //!   rotation, at most [`PER_SECOND`] times a second in all.
@@ -24,6 +26,7 @@
 mod blocks;
 mod entering;
 mod mac_moves;
+mod overlay;
 mod probe;
 mod suspects;
 
@@ -44,6 +47,7 @@ use blocks::Blocks;
 use entering::Entering;
 pub use entering::entering;
 use mac_moves::MacMoves;
+pub use overlay::{Onward, Recipients};
 pub use probe::{Origin, Probe, Unreadable};
 use suspects::{Suspects, Verdict};
 
@@ -104,6 +108,10 @@ pub struct LoopDetector {
     mac_moves: MacMoves,
     blocks: Blocks,
     entering: Entering,
+    /// When each trunk VLAN that reflects last returned one of its own probes.
+    reflections: BTreeMap<Origin, Duration>,
+    /// When each bridge port last had a probe of another cluster passed on.
+    relayed: BTreeMap<Origin, Duration>,
 }
 
 impl LoopDetector {
@@ -126,6 +134,8 @@ impl LoopDetector {
             mac_moves: MacMoves::default(),
             blocks: Blocks::default(),
             entering: Entering::default(),
+            reflections: BTreeMap::new(),
+            relayed: BTreeMap::new(),
         }
     }
 
@@ -240,6 +250,11 @@ impl LoopDetector {
         })
     }
 
+    /// The trunks and VLANs that return their own probes.
+    pub fn reflections(&self) -> impl Iterator<Item = (&Name, VlanId)> {
+        self.reflections.keys().filter_map(|it| Some((&self.watch(it)?.0.port, it.vid?)))
+    }
+
     /// Handles a frame of class [`wire::reserved::ReservedClass::Probe`] that arrived on `interface`.
     ///
     /// # Errors
@@ -250,16 +265,20 @@ impl LoopDetector {
         interface: InterfaceId,
         frame: &[u8],
     ) -> Result<(), Unreadable> {
-        let Some((cluster, key)) = &self.credentials else { return Ok(()) };
-        let header = Header::parse(frame).map_err(|_| Unreadable::Malformed)?;
-        let probe = Probe::open(frame, &header, key)?;
-        if probe.cluster != *cluster {
-            return Err(Unreadable::Seal);
-        }
-        if let Some((here, watch)) = self.arrival(interface, &header) {
-            self.handle_probe(now, here, watch, &probe);
+        if let Some((header, probe)) = self.authenticate(frame)?
+            && let Some((here, watch)) = self.arrival(interface, &header)
+        {
+            self.handle_probe(now, here, watch, &probe, None);
         }
         Ok(())
+    }
+
+    /// Authenticates a probe of this cluster. Returns `None` while there is no key.
+    fn authenticate(&self, frame: &[u8]) -> Result<Option<(Header, Probe)>, Unreadable> {
+        let Some((cluster, key)) = &self.credentials else { return Ok(None) };
+        let header = Header::parse(frame).map_err(|_| Unreadable::Malformed)?;
+        let probe = Probe::open(frame, &header, key)?;
+        if probe.cluster == *cluster { Ok(Some((header, probe))) } else { Err(Unreadable::Seal) }
     }
 
     /// The bridge port on which data with these tags would arrive.
@@ -299,12 +318,14 @@ impl LoopDetector {
         })
     }
 
+    /// Handles a probe that has reached `here`, or has come back to its bridge through the tunnel of the peer `via`.
     fn handle_probe(
         &mut self,
         now: Duration,
         here: Origin,
         watch: ProbedBridgePort,
         probe: &Probe,
+        via: Option<NameHash>,
     ) {
         let there = probe.origin;
         let is_own = there.host == self.host;
@@ -314,6 +335,10 @@ impl LoopDetector {
         // between two transit trunks of this host, where the network closes a ring.
         let is_aside = is_beside && !(is_own && watch.transits);
         if is_stale || is_aside || probe.bridge != watch.bridge {
+            return;
+        }
+        if here == there && via.is_none() && !here.is_access {
+            self.reflections.insert(here, now);
             return;
         }
         // A probe from another blocked port does not count as proof of a loop, or two blocked ports would keep each
@@ -327,12 +352,14 @@ impl LoopDetector {
         }
         if self.entering.contains(&here) {
             if is_evidence {
-                self.handle_probe_on_new_vlan(now, here, there, probe);
+                self.handle_probe_on_new_vlan(now, here, probe, via);
             }
             return;
         }
         if probe.is_passive {
-            self.probe_soon(now, here);
+            if here != there {
+                self.probe_soon(now, here);
+            }
             return;
         }
         // The end with the greater `Origin` is blocked, by its own host.
@@ -345,7 +372,7 @@ impl LoopDetector {
             }
             Verdict::Block { origin, other_end } => {
                 self.suspects.forget(&origin);
-                self.blocks.block(now, origin, other_end);
+                self.blocks.block(now, origin, other_end, via);
             }
         }
     }
@@ -356,16 +383,17 @@ impl LoopDetector {
         &mut self,
         now: Duration,
         here: Origin,
-        there: Origin,
         probe: &Probe,
+        via: Option<NameHash>,
     ) {
+        let there = probe.origin;
         self.entering.extend(now, &here);
         if self.suspects.evaluate(now, here, there, probe, true) == Verdict::Wait {
             return self.probe_soon(now, here);
         }
         self.entering.remove(&here);
         self.suspects.forget(&here);
-        self.blocks.block(now, here, there);
+        self.blocks.block(now, here, there, via);
     }
 
     fn is_fresh(&self, sequence: u64) -> bool {
@@ -419,6 +447,7 @@ impl LoopDetector {
         self.entering.expire(now);
         self.suspects.expire(now);
         self.mac_moves.expire(now);
+        self.reflections.retain(|_, last| now.saturating_sub(*last) < QUIET);
         while self.sent.front().is_some_and(|(at, _)| now.saturating_sub(*at) >= FRESH) {
             self.sent.pop_front();
         }

@@ -173,6 +173,13 @@ impl Probe {
         Self::read(body).ok_or(Unreadable::Malformed)
     }
 
+    /// Parses a probe of any cluster, without authenticating it. Also returns its sealed bytes.
+    pub(super) fn peek<'f>(frame: &'f [u8], header: &Header) -> Option<(Self, &'f [u8])> {
+        let sealed = wire::probe::body(frame, header)?.get(..BODY_LEN + TAG_LEN)?;
+        let is_known = sealed.starts_with(&MAGIC) && sealed.get(4) == Some(&VERSION);
+        Some((Self::read(sealed).filter(|_| is_known)?, sealed))
+    }
+
     fn read(body: &[u8]) -> Option<Self> {
         let word = |at: usize| array(body, at).map(u64::from_be_bytes);
         let vid = |at: usize| {

@@ -1,5 +1,6 @@
 //! Tests of loop detection for loops through hosts and networks (redundancy rule 5).
 
+mod overlay;
 mod world;
 
 use std::fmt::Write as _;
@@ -162,10 +163,21 @@ fn one_way_loop_is_blocked_at_the_receiving_end() {
 }
 
 #[test]
-fn port_facing_a_reflecting_network_is_blocked() {
+fn vlan_that_reflects_is_reported_and_not_blocked() {
     let mut w = world(&[&[("a", "eth1", 20)], &[("a", "eth2", 20)]]);
+    w.run(10 * SECOND);
+    assert_eq!(w.blocks(), [""; 0]);
+    assert_eq!(w.host("a").reflections().map(|(_, vid)| vid.get()).max(), Some(20));
+    w.networks.clear();
+    w.run(QUIET + PERIOD);
+    assert_eq!(w.host("a").reflections().count(), 0);
+}
+
+#[test]
+fn access_port_that_reflects_is_blocked() {
+    let mut w = world(&[&[("a", "vm2", 0)]]);
     assert!(w.run_until(1, 2 * SECOND) <= SECOND);
-    assert!(w.blocks()[0].ends_with(" 20"), "{:?}", w.blocks());
+    assert_eq!(w.blocks(), ["a db1"]);
     // The blocked port keeps receiving its own probes while the reflection lasts.
     w.run(100 * SECOND);
     assert_eq!(w.blocks().len(), 1);

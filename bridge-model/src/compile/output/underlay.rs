@@ -32,7 +32,7 @@ pub struct UnderlayTable {
     pub groups: FloodGroups,
     /// UDP ports at which VXLAN is expected, ascending.
     pub vxlan_ports: Vec<u16>,
-    /// The actions for reserved destinations inside a tunnel, which always drop (section 5).
+    /// The actions for reserved destinations inside a tunnel (section 5).
     pub reserved: Option<ReservedTable>,
 }
 

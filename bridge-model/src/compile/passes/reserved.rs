@@ -58,12 +58,6 @@ pub(super) fn build(
     table
 }
 
-/// The actions for reserved destinations inside a tunnel. They are those of an access port, except that loop probes are
-/// dropped: hosts already know where their bridges meet.
-pub(super) fn in_tunnels() -> ReservedTable {
-    ReservedTable { probe: ReservedAction::Drop(DropReason::Reserved), ..on_access() }
-}
-
 /// The table of an interface that carries only the underlay. It consumes LLDP to identify the neighbouring switch.
 fn on_underlay() -> ReservedTable {
     let mut table = drop_all(DropReason::Reserved);
@@ -71,7 +65,8 @@ fn on_underlay() -> ReservedTable {
     table
 }
 
-fn on_access() -> ReservedTable {
+/// The table of an access port, which also applies inside a tunnel.
+pub(super) fn on_access() -> ReservedTable {
     let bpdu = ReservedAction::Drop(DropReason::BpduOnAccess);
     let mut table = drop_all(DropReason::Reserved);
     table.link_local[0x0] = bpdu;

@@ -43,5 +43,5 @@ pub(crate) fn update(local: &Local<'_>, numbering: &Numbering, table: &mut Under
     table.routes.clone_from(&host.routes);
     table.peers = peers.collect();
     table.vxlan_ports = ports.into_iter().collect();
-    table.reserved = Some(reserved::in_tunnels());
+    table.reserved = Some(reserved::on_access());
 }

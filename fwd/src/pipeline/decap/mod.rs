@@ -7,6 +7,7 @@ mod reassembly;
 mod slow_path;
 
 use bridge_model::catalog::reason::{DropReason, PuntReason};
+use bridge_model::compile::ReservedAction;
 use bridge_model::types::UnderlayId;
 use wire::ethernet::{ADDRESSES_LEN, MIN_FRAME_LEN, TAG_LEN};
 use wire::inner::inherit_ecn;
@@ -14,7 +15,7 @@ use wire::inner::inherit_ecn;
 use super::egress::{Egress, Ingress, Origin};
 use super::encap::clamp_mss;
 use super::lanes::Lanes;
-use super::parse::{Admission, RxMeta, admit, admit_slow, classify_one, count_received};
+use super::parse::{Admission, Control, RxMeta, admit, admit_slow, classify_one, count_received};
 use super::pseudowire::check_gate;
 use super::scratch::{Action, Punted, Scratch};
 use crate::events::ProtocolEvent;
@@ -116,6 +117,11 @@ fn classify_slow<F: Frame>(
                         Ok(()) => scratch.put_punted(index, rx_meta, Punted::Pseudowire(carried)),
                         Err(reason) => scratch.put_action(index, rx_meta, Action::drop(reason)),
                     }
+                }
+                Received::Consumed(PuntReason::LoopProbe) => {
+                    let action = ReservedAction::Consume(PuntReason::LoopProbe);
+                    let control = Control { action, vid: 0, tagged: false };
+                    scratch.put_punted(index, rx_meta, Punted::Control(control));
                 }
                 Received::Consumed(reason) => {
                     scratch.put_punted(index, rx_meta, Punted::Packet(reason, link.id));

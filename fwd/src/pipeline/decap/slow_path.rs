@@ -40,7 +40,7 @@ pub(crate) enum Received {
     /// Send the frame to the kernel interface, given by its index among the image's bridge ports. With a punt reason,
     /// also send a copy to the protocol thread.
     Kernel(usize, Option<PuntReason>),
-    /// Punt to the protocol thread.
+    /// Punt to the protocol thread. A loop probe goes to the control thread, with its outer headers.
     Consumed(PuntReason),
     /// A fragment of a packet for this host. Unless it is [reassembled](super::reassembly), it goes to the kernel or is
     /// dropped.
@@ -69,7 +69,20 @@ pub(crate) struct Tunnelled {
 
 /// Classifies a frame received on `link`, whose VLAN tag takes `pop` bytes.
 pub(crate) fn receive(image: &Image, link: &LinkImage, frame: &[u8], pop: usize) -> Received {
-    classify_packet(image, link, frame, pop).unwrap_or_else(Received::Dropped)
+    let received = classify_packet(image, link, frame, pop).unwrap_or_else(Received::Dropped);
+    if let Received::Tunnelled(Tunnelled { start, end, .. }) = &received
+        && let Some(inner) = frame.get(*start..*end)
+        && inner.starts_with(&reserved::PROBE.octets())
+        && is_loop_probe(inner)
+    {
+        return Received::Consumed(PuntReason::LoopProbe);
+    }
+    received
+}
+
+#[cold]
+fn is_loop_probe(inner: &[u8]) -> bool {
+    Header::parse(inner).is_ok_and(|header| reserved::classify(inner, &header).is_some())
 }
 
 fn classify_packet(

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bridge_model::compile::{Blocked, HostView, Numbering, compile};
+use bridge_model::compile::{Blocked, HostView, NameHash, Numbering, compile};
 use bridge_model::key::ClusterKey;
 use bridge_model::replicated::ClusterId;
 use bridge_model::topology::Topology;
 use bridge_model::types::{InterfaceId, Name, Revision, VlanId};
-use protocols::loop_detect::{LoopDetector, Outgoing, entering};
+use protocols::loop_detect::{LoopDetector, Outgoing, Recipients, entering};
 
 use crate::support::{name, topology, view};
 
@@ -34,6 +34,8 @@ pub(crate) struct World {
     /// The networks. A frame from one end reaches the later ends in the list, and also the earlier ones unless the
     /// network is one-way.
     pub(crate) networks: Vec<(Vec<End>, Directions)>,
+    /// Other gateways, each of which floods the frames of a network to a host through the tunnel of `old`, in a bridge.
+    pub(crate) gateways: Vec<(End, &'static str, &'static str)>,
     /// Every probe that was delivered.
     pub(crate) heard: Vec<(Name, InterfaceId, Vec<u8>)>,
 }
@@ -59,8 +61,14 @@ impl World {
             (host.clone(), Host { view, numbering: Numbering::default(), detector, sent: 0 })
         });
         let hosts = hosts.collect();
-        let mut world =
-            Self { now: Duration::ZERO, site, hosts, networks: Vec::new(), heard: Vec::new() };
+        let mut world = Self {
+            now: Duration::ZERO,
+            site,
+            hosts,
+            networks: Vec::new(),
+            gateways: Vec::new(),
+            heard: Vec::new(),
+        };
         world.install();
         world
     }
@@ -139,6 +147,7 @@ impl World {
             sent.extend(probes.into_iter().map(|probe| (name.clone(), probe)));
         }
         for (from, probe) in sent {
+            self.return_by_tunnel(&from, &probe);
             for (host, interface, frame) in self.deliveries(&from, &probe) {
                 let detector = &mut self.hosts.get_mut(&host).unwrap().detector;
                 detector.frame(self.now, interface, &frame).unwrap();
@@ -148,6 +157,19 @@ impl World {
         for host in self.hosts.values_mut() {
             if host.blocked() != host.view.blocked {
                 host.install(self.now, &self.site);
+            }
+        }
+    }
+
+    fn return_by_tunnel(&mut self, from: &Name, probe: &Outgoing) {
+        let (now, (vid, frame)) = (self.now, untag(&probe.frame));
+        for ((host, interface, known), to, bridge) in self.gateways.clone() {
+            if (&name(host), self.id(host, interface), known) == (from, probe.interface, vid)
+                && let Some(onward) =
+                    self.host(to).tunnel_frame(now, &name("old"), &name(bridge), &frame)
+            {
+                assert_eq!(onward.to, Recipients::Host(NameHash::of(from)));
+                self.host(host).tunnel_frame(now, &name(to), &name(bridge), &onward.frame);
             }
         }
     }

@@ -189,6 +189,7 @@ fn u11_inner_frame_gets_admission_and_reserved_address_checks() {
         (frame("B", "01:80:c2:00:00:01"), "drop reserved"),
         (frame("B", "01:80:c2:00:00:25"), "drop reserved"),
         (frame("B", "01:00:0c:cc:cc:cc"), "drop reserved"),
+        (frame("B", "03:53:4c:50:52:42"), "consume loop_probe"),
         (frame("B", "*").tag(7), "drop tunnel_tagged"),
         (frame("B", "*").stag(7), "drop tunnel_tagged"),
         (frame("B", "*").tag(4095), "drop vlan_reserved"),
