@@ -41,6 +41,11 @@ pub(crate) enum FabricCommand {
     Routes(Hosts),
     /// Print the FRR configuration that joins a host to an EVPN fabric
     Frr(Frr),
+    /// Print the commands that set up a Linux host as the VTEP of a tunnel
+    Linux {
+        /// The tunnel
+        tunnel: String,
+    },
 }
 
 /// Arguments of `fabric frr`.

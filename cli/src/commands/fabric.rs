@@ -30,6 +30,9 @@ pub(super) async fn run<W: Write>(
         Some(FabricCommand::Macs { vni, local: true, hosts }) => (Kind::LocalMacs, vni, hosts),
         Some(FabricCommand::Routes(hosts)) => (Kind::Routes, None, hosts),
         Some(FabricCommand::Frr(given)) => return super::frr::run(client, &given, out).await,
+        Some(FabricCommand::Linux { tunnel }) => {
+            return super::linux_vtep::run(client, &tunnel, out).await;
+        }
     };
     let read = async |host: &Client| {
         let (status, value) = (status(host).await?, entries(host, kind, vni).await?);

@@ -30,6 +30,7 @@ mod hosts;
 mod import;
 mod interface;
 mod lags;
+mod linux_vtep;
 mod lldp;
 mod notes;
 mod offline;
