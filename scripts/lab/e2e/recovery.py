@@ -32,7 +32,7 @@ def run(report):
         refused = rack.ask(_FIRST, "apply", "--force", "-f", "-", text=json.dumps(_EXPOSED))
         rack.check("a running site takes no transparent port beside a trunk", "tagged frames" in refused.stderr)
         site = _site(rack)
-        _follow(rack, "sluice export >")
+        _follow(rack, "sluice export backup")
         for backup, restore in (("an export", "sluice apply --force"), ("a snapshot", "sluice cluster restore")):
             _lose_all(rack)
             rack.change(_FIRST, "apply", "-f", "-", text=json.dumps({"failover": rack.TIMERS}))
@@ -100,10 +100,8 @@ def _follow(rack, words):
     output = ""
     for line in block.strip().splitlines():
         command, _, host = line.replace("backup.", rack.lab.path("backup.")).partition("# on ")
-        command, _, file = command.replace("TOKEN", output.strip()).partition(" > ")
+        command = command.replace("TOKEN", output.strip())
         done = rack.ask(_HOSTS[host or "gw-a"], *command.split()[1:], seconds=int(PATIENCE))
         if done.returncode != 0:
             raise LabError(f"`{line.strip()}` ends with {done.returncode}: {done.stdout}{done.stderr}")
         output = done.stdout
-        if file:
-            Path(file.strip()).write_text(output)
