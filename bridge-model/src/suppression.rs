@@ -13,4 +13,6 @@ pub enum Handling {
     Answered,
     /// The request repeated one that was already answered, so it was flooded.
     Repeated,
+    /// The frame came from a local port, in reply to a refresh (rule S9). The other gateways have not seen it.
+    Refreshed,
 }

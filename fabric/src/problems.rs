@@ -59,6 +59,21 @@ impl Fabric {
         health.into_iter().chain(others).collect()
     }
 
+    /// Returns the remedy of a condition, if it depends on the kind of controller.
+    pub fn remedy(&self, reason: Reason) -> Option<&'static str> {
+        match self.zone.source {
+            _ if reason != Reason::ControllerDown => None,
+            ControlPlane::Evpn => Some(
+                "Check that FRR runs and that its sessions are up: `vtysh -c 'show bgp summary failed'`.",
+            ),
+            ControlPlane::Ovsdb => {
+                Some("Check the `hardware_vtep` database and ovn-controller-vtep.")
+            }
+            ControlPlane::Api => Some("Check the program that feeds this host by the API."),
+            ControlPlane::None => None,
+        }
+    }
+
     /// Describes the problems that the operator must fix, if there are any.
     pub fn problems(&self) -> Option<String> {
         let reported = self.reported.range(..).map(|(subject, text)| format!("{subject}: {text}"));

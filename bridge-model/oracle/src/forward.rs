@@ -75,6 +75,9 @@ impl Oracle {
     fn flood(&mut self, arrival: &Arrival, transit: &Transit<'_>) -> Result<Outcome, DropReason> {
         let group = Kind::of_group(transit.header.destination);
         let kind = group.unwrap_or(Kind::UnknownUnicast);
+        if self.is_refresh_reply(arrival, transit) {
+            return Err(DropReason::Reserved);
+        }
         if let Some(answer) = self.answer(arrival, transit) {
             return Ok(answer);
         }

@@ -45,24 +45,12 @@ fn number(bytes: &[u8], at: usize) -> Result<usize, DropReason> {
     Ok(u16::from_be_bytes(field(bytes, at)?).into())
 }
 
-fn is_link_local(address: IpAddr) -> bool {
-    match address {
-        IpAddr::V4(address) => address.is_link_local(),
-        IpAddr::V6(address) => address.is_unicast_link_local(),
-    }
-}
-
 struct Guard<'a>(&'a SourceGuard);
 
 impl Guard<'_> {
     /// SG1 and SG2.
     fn listed(&self, address: IpAddr) -> Checked {
-        let list =
-            || self.0.addresses.iter().filter(|net| net.addr().is_ipv4() == address.is_ipv4());
-        let is_free = is_link_local(address)
-            && address != IpAddr::from([169, 254, 169, 254])
-            && !list().any(|net| is_link_local(net.addr()));
-        require(is_free || list().any(|net| net.contains(&address)), SourceGuardAddress)
+        require(self.0.allows(address), SourceGuardAddress)
     }
 
     /// SG3.

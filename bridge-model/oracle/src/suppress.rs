@@ -9,6 +9,7 @@ use bridge_model::types::{IndividualMac, MacAddr};
 use wire::ethernet::{HEADER_LEN, Header, MIN_FRAME_LEN};
 use wire::ip::{ETHER_TYPE_IPV6, Packet, is_host_address};
 use wire::neighbor::{Arp, Discovery, ETHER_TYPE_ARP, multicast_mac, solicited_node};
+use wire::reserved::REFRESH;
 
 use super::Oracle;
 use super::classify::Arrival;
@@ -31,6 +32,24 @@ enum Request {
 }
 
 impl Oracle {
+    /// S9: whether a frame is ARP or ND for the source of refreshes, in a bridge that learns addresses.
+    pub(super) fn is_refresh_reply(&self, arrival: &Arrival, transit: &Transit<'_>) -> bool {
+        let (Domain::Bridge(bridge) | Domain::Transparent(bridge)) = &arrival.domain else {
+            return false;
+        };
+        if transit.header.destination != REFRESH || transit.tags_kept() > 0 {
+            return false;
+        }
+        let runs_evpn = self.site.topology.runs_evpn(&self.site.view.host);
+        let bridge = self.site.bridge(bridge);
+        let frame = transit.untagged();
+        let is_discovery = frame[12..14] == ETHER_TYPE_IPV6.to_be_bytes()
+            && frame.get(20) == Some(&58)
+            && matches!(frame.get(54), Some(134..=136));
+        bridge.is_some_and(|it| it.neighbor_suppression || runs_evpn && it.vni.is_some())
+            && (is_discovery || frame[12..14] == ETHER_TYPE_ARP.to_be_bytes())
+    }
+
     /// Returns the reply to a frame that would be flooded, if it asks for a MAC that is known on another bridge port
     /// and is not the requester.
     pub(super) fn answer(&mut self, arrival: &Arrival, transit: &Transit<'_>) -> Option<Outcome> {

@@ -171,7 +171,7 @@ drop_reasons! {
         "A spanning tree frame to 01:80:c2:00:00:00 carries a VLAN tag, which no standard bridge sends.",
         "Find the sender in the sample frame.";
     Reserved = "reserved", Reserved, Expected,
-        "The destination is a reserved link-local address that a bridge must not forward.",
+        "The destination is a reserved address that a bridge must not forward, or the frame answers Sluice's own ARP or ND request.",
         "Usually nothing. To pass it between trunks, name it in the gateway bridge's `reserved` policy.";
     BpduNoRelay = "bpdu_no_relay", Reserved, Expected,
         "A spanning tree frame should be relayed in mode `stp-transparent`, but the gateway bridge has no other trunk that is up and carries its VLAN.",

@@ -56,6 +56,20 @@ impl SourceGuard {
     /// Maximum number of addresses and prefixes.
     pub const ADDRESSES_MAX: usize = 256;
 
+    /// Whether `address` may be a source (rules SG1 and SG2).
+    pub fn allows(&self, address: IpAddr) -> bool {
+        let is_link_local = |address| match address {
+            IpAddr::V4(address) => address.is_link_local(),
+            IpAddr::V6(address) => address.is_unicast_link_local(),
+        };
+        let listed =
+            || self.addresses.iter().filter(|net| net.addr().is_ipv4() == address.is_ipv4());
+        let is_free = is_link_local(address)
+            && address != IpAddr::from([169, 254, 169, 254])
+            && !listed().any(|net| is_link_local(net.addr()));
+        is_free || listed().any(|net| net.contains(&address))
+    }
+
     /// Reads one item of `addresses`: an address, a prefix, or `any` for all of both IP versions.
     pub fn parse_item(text: &str) -> Result<Vec<IpNet>, InvalidSources> {
         let text = text.trim();

@@ -22,6 +22,9 @@ pub const CDP: MacAddr = MacAddr::new([0x01, 0x00, 0x0c, 0xcc, 0xcc, 0xcc]);
 /// 03:53:4c:50:52:42, the destination of loop probes: a locally administered group address (IEEE 802 clause 8.4).
 /// Bridges flood it like any other group, which loop detection relies on.
 pub const PROBE: MacAddr = MacAddr::new([0x03, 0x53, 0x4c, 0x50, 0x52, 0x42]);
+/// 02:53:4c:52:46:52, the source of the ARP and ND requests that refresh an address for EVPN. A bridge that learns
+/// addresses floods no reply to it.
+pub const REFRESH: MacAddr = MacAddr::new([0x02, 0x53, 0x4c, 0x52, 0x46, 0x52]);
 /// The `EtherType` of legacy probes, reserved by the IEEE for local experiments (IEEE 802 clause 9.2.3).
 pub const PROBE_ETHER_TYPE: u16 = 0x88b5;
 

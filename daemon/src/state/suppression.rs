@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use bridge_model::types::{Fid, MacAddr};
+use bridge_model::types::{BridgePortRef, Fid, MacAddr};
 use protocols::suppression::{Entry, Key};
 use tokio::sync::oneshot;
 
@@ -22,8 +22,16 @@ impl Selection {
     }
 }
 
-/// The version of the cache, and the MAC of each address in it.
-pub type Owners = (u64, Vec<(Key, MacAddr)>);
+/// The cache's news for EVPN.
+#[derive(Debug, Default)]
+pub struct Addresses {
+    /// The version of the cache and the MAC of each address in it, unless the caller has that version.
+    pub owners: Option<(u64, Vec<(Key, MacAddr)>)>,
+    /// The addresses whose owners are due for a refresh.
+    pub due: Vec<(Key, MacAddr)>,
+    /// The replies to refreshes that local ports have received.
+    pub replies: Vec<(Fid, Vec<u8>)>,
+}
 
 /// A request to the cache, with its reply channel if it has one.
 #[derive(Debug)]
@@ -32,8 +40,10 @@ pub enum Request {
     List(Selection, oneshot::Sender<Vec<Entry>>),
     /// Flush the selected learned entries, and reply with their count.
     Flush(Selection, oneshot::Sender<usize>),
-    /// List the owners of all addresses. There is no reply if the cache still has this version.
-    Owners(Option<u64>, oneshot::Sender<Owners>),
+    /// Take the news for EVPN, for a caller that has this version of the cache.
+    Addresses(Option<u64>, oneshot::Sender<Addresses>),
+    /// Send these frames, each to a bridge port. Other hosts do not learn their source.
+    Send(Vec<(BridgePortRef, Vec<u8>)>),
     /// Set a controller's IP-to-MAC bindings, or remove those whose MAC is `None`.
     Bind(Vec<(Key, Option<MacAddr>)>),
 }

@@ -158,6 +158,10 @@ class Scene:
         with contextlib.closing(Port(self.vm, "eth0")) as vm:
             vm.send(ethernet(BROADCAST, station, 0x0806, request))
         expect(self.report, "the sender of an ARP request is advertised with its address", has_route, True)
+        self.gateway.cli("set", "accessPorts/vm", "sourceGuard=10.0.10.6")
+        expect(self.report, "but not while a source guard refuses it", has_route, False)
+        self.gateway.cli("undo")
+        expect(self.report, "it returns without the guard", has_route, True)
         self.gateway.cli("suppression", "flush", "--all")
         expect(self.report, "and without it once the address is forgotten",
                lambda: (has_route(), self.is_advertised()), (False, True))

@@ -19,6 +19,10 @@ pub(super) struct Known {
     confirmed: Option<Duration>,
     /// When an unanswered request was forwarded to `mac`.
     asked: Option<Duration>,
+    /// When `mac` was last due for a refresh.
+    refreshed: Option<Duration>,
+    /// When an end host last probed for the address.
+    probed: Option<Duration>,
     /// When another MAC last took the address or, for a seeded address, claimed it.
     contested: Option<(Duration, MacAddr)>,
     /// The number of changes of owner, each within [`Cache::DUPLICATE_WINDOW`] of the one before.
@@ -40,6 +44,8 @@ impl Known {
             heard: None,
             confirmed: None,
             asked: None,
+            refreshed: None,
+            probed: None,
             contested: None,
             moves: 0,
             published: None,
@@ -52,9 +58,19 @@ impl Known {
         *self = Self { is_router, is_seeded: true, published, ..Self::new(seed.mac) };
     }
 
+    /// Turns a seeded entry into a learned one. Returns false if its owner was never heard.
+    pub(super) const fn unseed(&mut self) -> bool {
+        self.is_seeded = false;
+        self.unconfirm();
+        self.heard.is_some()
+    }
+
     /// Updates the entry from a claim by `mac` (rule S5).
     pub(super) fn record_claim(&mut self, now: Duration, mac: MacAddr, claim: Claim) {
         let is_claimed = matches!(claim, Claim::Owns { .. } | Claim::Uses);
+        if claim == Claim::Contests {
+            self.probed = Some(now);
+        }
         if claim == Claim::Contests || (mac != self.mac && !is_claimed) {
             return self.unconfirm();
         }
@@ -91,6 +107,17 @@ impl Known {
         let is_due = !self.is_seeded && !is_recent && self.asked.is_none();
         if is_due {
             self.asked = Some(now);
+        }
+        is_due
+    }
+
+    /// Returns whether the owner is due for a refresh (rule S9), and if so starts the next `period`.
+    pub(super) fn begin_refresh(&mut self, now: Duration, period: Duration) -> bool {
+        let is_due = !self.is_seeded
+            && !is_within(self.refreshed, period, now)
+            && !is_within(self.probed, Cache::PROBING, now);
+        if is_due {
+            self.refreshed = Some(now);
         }
         is_due
     }

@@ -1,12 +1,13 @@
 //! The IP-to-MAC cache for ARP and ND suppression, on bridges with `neighborSuppression` (rules S5 to S8).
 //!
 //! The cache decides for which addresses the workers may reply: those that the site seeds, and those that their owner
-//! has confirmed recently. Requests for all others are flooded, and the owner's reply confirms the entry. The cache has
-//! no address of its own and originates no frame.
+//! has confirmed recently. Requests for all others are flooded, and the owner's reply confirms the entry. For EVPN, the
+//! cache also says which owners to ask, so that the addresses of silent end hosts stay (rule S9).
 
 mod domains;
 mod known;
 mod message;
+pub mod refresh;
 mod seeds;
 
 use std::collections::BTreeMap;
@@ -105,6 +106,11 @@ impl Cache {
     pub const VERIFY_AFTER: Duration = Duration::from_secs(10);
     /// How long the owner may take to reply to a forwarded request: `RETRANS_TIMER` of RFC 4861 section 10.
     pub const VERIFY_TIMEOUT: Duration = Duration::from_secs(1);
+    /// How often an address is refreshed within its ageing time.
+    pub const REFRESHES: u32 = 4;
+    /// The pause of refreshes after a probe for the address. Its sender would take a refresh for a rival's probe, for
+    /// up to 7 s (RFC 5227 section 2.1.1).
+    pub const PROBING: Duration = Duration::from_secs(10);
     /// The number of changes of owner that marks an address as a duplicate (RFC 9161 section 3.7).
     pub const DUPLICATE_MOVES: u8 = 5;
     /// How long a change of owner is remembered.
@@ -135,7 +141,7 @@ impl Cache {
         let key = Key { fid, ip: message.target };
         let Some(asked) = self.entries.get_mut(&key) else { return actions };
         match handling {
-            Handling::Bridged => {}
+            Handling::Bridged | Handling::Refreshed => {}
             // Also forward the request if the requester's MAC has changed, because the owner would have learned the new
             // MAC from it.
             Handling::Answered => {
@@ -193,7 +199,12 @@ impl Cache {
         }
         self.version += 1;
         let Some(mac) = mac else {
-            let known = is_seeded?.then(|| self.entries.remove(&key))??;
+            let mut known = is_seeded?.then(|| self.entries.remove(&key))??;
+            // The controller also withdraws a binding when its owner has moved to this host.
+            if known.unseed() {
+                *self.learned.entry(key.fid).or_default() += 1;
+                return publish(key, self.entries.entry(key).or_insert(known), now);
+            }
             return known.published.map(|_| Action::Flood(key));
         };
         match is_seeded {
@@ -221,6 +232,28 @@ impl Cache {
     /// Removes the learned entries for which `is_flushed` is true.
     pub fn flush(&mut self, is_flushed: impl Fn(Key) -> bool) -> Vec<Action> {
         self.remove(|key, _| is_flushed(key))
+    }
+
+    /// Stops the replies for the learned entries that `is_doubted` selects, until their owners confirm them.
+    pub fn doubt(&mut self, now: Duration, is_doubted: impl Fn(Key) -> bool) -> Vec<Action> {
+        let doubted = self.entries.iter_mut().filter(|(key, _)| is_doubted(**key));
+        let unconfirm = |(key, known): (&Key, &mut Known)| {
+            known.unconfirm();
+            publish(*key, known, now)
+        };
+        doubted.filter_map(unconfirm).collect()
+    }
+
+    /// Yields the learned addresses whose owners are due for a [refresh], and counts each as asked.
+    pub fn refreshes(
+        &mut self,
+        now: Duration,
+        ageing: impl Fn(Fid) -> Option<Duration>,
+    ) -> impl Iterator<Item = (Key, MacAddr)> {
+        self.entries.iter_mut().filter_map(move |(key, known)| {
+            let period = ageing(key.fid)? / Self::REFRESHES;
+            known.begin_refresh(now, period).then_some((*key, known.mac))
+        })
     }
 
     /// Records that the workers' table had no room for an [`Action::Answer`]. The next tick tries again.

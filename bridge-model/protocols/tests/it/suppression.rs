@@ -445,3 +445,50 @@ staticMacs:
         assert_eq!(domains.ageing.len(), count);
     }
 }
+
+impl Host {
+    fn refreshes(&mut self) -> Vec<(Key, MacAddr)> {
+        self.cache.refreshes(self.now, |_| Some(AGEING)).collect()
+    }
+}
+
+#[test]
+fn s9_owner_is_asked_at_once_and_three_more_times_before_its_address_ages() {
+    let mut host = Host::with_frames(&[reply(1)]);
+    let mut asked = Vec::new();
+    while host.cache.owners().next().is_some() {
+        asked.extend(host.refreshes().iter().map(|_| host.now.as_secs()));
+        host.wait(Duration::from_secs(1));
+    }
+    assert_eq!(asked, [0, 75, 150, 225]);
+}
+
+#[test]
+fn s9_end_host_that_probes_for_its_address_is_not_asked() {
+    let mut host = Host::with_frames(&[reply(1), arp(Arp::REQUEST, mac(1), "0.0.0.0", V4)]);
+    host.wait(Cache::PROBING.checked_sub(INSTANT).unwrap());
+    assert_eq!(host.refreshes(), []);
+    host.wait(INSTANT);
+    assert_eq!(host.refreshes().len(), 1);
+}
+
+#[test]
+fn doubted_address_is_kept_but_not_answered() {
+    let mut host = Host::with_frames(&[reply(1)]);
+    let actions = host.cache.doubt(host.now, |key| key.fid == WEB);
+    host.act(actions);
+    assert_eq!((host.answer(V4), host.cache.owners().count()), (None, 1));
+}
+
+#[test]
+fn address_that_was_heard_outlasts_its_binding() {
+    let (mut host, key) = (Host::default(), Key { fid: WEB, ip: V4.parse().unwrap() });
+    let bind = |host: &mut Host, mac| {
+        let action = host.cache.bind(host.now, key, mac);
+        host.act(action.into_iter().collect());
+    };
+    bind(&mut host, Some(mac(1)));
+    host.receive(&reply(1));
+    bind(&mut host, None);
+    assert_eq!((host.answer(V4), host.refreshes()), (None, vec![(key, mac(1))]));
+}

@@ -162,7 +162,9 @@ impl Driver {
                 self.run.is_scan_due |= before != after;
             }
         }
-        if old.vnis != new.vnis {
+        let has_new_guards =
+            old.bridges.values().zip(new.bridges.values()).any(|(a, b)| a.guards != b.guards);
+        if old.vnis != new.vnis || has_new_guards {
             self.run.addresses = AddressSync::default();
         }
         let renumbered = old.vnis.iter().filter(|(fid, vni)| new.vnis.get(fid) != Some(vni));
@@ -199,7 +201,7 @@ impl Driver {
                     .any(|(host, ..)| *host == site.view.host);
             fabric.set_ready(self.run.ports.can_deliver && !is_leaving);
         }
-        self.run.addresses.follow(&self.run.ports.vnis, fabric);
+        self.run.addresses.follow(&self.shared, &self.run.ports, fabric);
         if self.run.review.is_due(now, REVIEW) {
             if fabric.zone().source == ControlPlane::Evpn {
                 self.run.addresses.ask(&self.shared);
@@ -265,7 +267,10 @@ impl Driver {
             )
         });
         let conditions = fabric.conditions(now).into_iter();
-        let conditions = conditions.map(|(reason, message)| Condition::new(reason, &zone, message));
+        let conditions = conditions.map(|(reason, message)| {
+            let remedy = fabric.remedy(reason).map(str::to_owned);
+            Condition { remedy, ..Condition::new(reason, &zone, message) }
+        });
         *self.shared.fabric.conditions.lock() = conditions.chain(refused).collect();
         *self.shared.fabric.summary.lock() = Some(Summary::of(fabric));
     }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use bridge_model::compile::BridgePortRoute;
+use bridge_model::topology::SourceGuard;
 use bridge_model::types::{BridgePortId, Fid, Vni};
 
 use crate::state::SiteView;
@@ -18,6 +19,11 @@ pub(super) struct Bridge {
     pub(super) external: BTreeSet<BridgePortId>,
     /// The ports whose MACs this host advertises.
     pub(super) local: BTreeSet<BridgePortId>,
+    /// Those of `local` that are on this host, and not reached through a sibling.
+    pub(super) own: BTreeSet<BridgePortId>,
+    /// The tunnels to the other hosts that have a trunk.
+    pub(super) gateways: Vec<BridgePortId>,
+    pub(super) guards: BTreeMap<BridgePortId, SourceGuard>,
 }
 
 #[derive(Debug, Default)]
@@ -34,18 +40,22 @@ impl Ports {
     pub(super) fn of(site: &SiteView) -> Self {
         let underlay = &site.tables.underlay;
         let has_sibling = underlay.peers.iter().any(|peer| peer.is_sibling);
+        let trunk_hosts = failover::coverage::trunk_hosts(&site.topology);
         let mut ports = Self::default();
         for (vni, entry) in &underlay.vnis {
             let fid = entry.fid;
             let Some(table) = site.tables.fids.get(fid.index()) else { continue };
             let (mut vteps, mut external, mut local) =
                 (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
+            let (mut own, mut gateways) = (BTreeSet::new(), Vec::new());
             for (id, bridge_port) in (0..).map(BridgePortId).zip(table.bridge_ports.iter()) {
                 let is_local = match bridge_port.route {
                     BridgePortRoute::Retired => false,
                     BridgePortRoute::Port { .. } => {
                         ports.can_deliver = true;
-                        has_sibling || table.takes_floods(id)
+                        let is_local = has_sibling || table.takes_floods(id);
+                        own.extend(is_local.then_some(id));
+                        is_local
                     }
                     BridgePortRoute::Tunnel { peer, .. } => {
                         let Some(peer) = underlay.peers.get(peer.index()) else { continue };
@@ -54,16 +64,27 @@ impl Ports {
                             vteps.extend((!peer.paths.is_empty()).then_some((peer.remote, id)));
                         }
                         ports.can_deliver |= peer.is_sibling;
-                        peer.is_sibling && site.numbering.segment_of(fid, id).is_some()
+                        let is_segment = || site.numbering.segment_of(fid, id).is_some();
+                        if peer.is_host && trunk_hosts.contains(&peer.name) && !is_segment() {
+                            gateways.push(id);
+                        }
+                        peer.is_sibling && is_segment()
                     }
                 };
                 local.extend(is_local.then_some(id));
             }
             ports.vnis.insert(fid, *vni);
-            ports
-                .bridges
-                .insert(*vni, Bridge { fid, suppresses: table.suppress, vteps, external, local });
+            let (suppresses, guards) =
+                (table.suppress, table.source_guards.iter().cloned().collect());
+            ports.bridges.insert(
+                *vni,
+                Bridge { fid, suppresses, vteps, external, local, own, gateways, guards },
+            );
         }
         ports
+    }
+
+    pub(super) fn of_fid(&self, fid: Fid) -> Option<&Bridge> {
+        self.bridges.get(self.vnis.get(&fid)?)
     }
 }

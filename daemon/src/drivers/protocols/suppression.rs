@@ -10,30 +10,42 @@ use fwd::{LiveState, ProtocolFrame};
 use protocols::suppression::{Action, Cache};
 
 use super::Facts;
-use crate::state::suppression::Request;
+use super::transmitter::Transmitter;
+use crate::state::suppression::{Addresses, Request};
+
+/// Maximum refreshes, and replies to them, for one request. The fabric thread sends four requests a second, so the
+/// replies stay within the workers' limit for copies of ARP and ND.
+const REFRESH_BATCH: usize = 128;
 
 pub(super) struct Suppression {
     cache: Cache,
     /// The domains that answer no request.
     snooping: SharedMap<Fid, ()>,
+    replies: Vec<(Fid, Vec<u8>)>,
     live: Arc<LiveState>,
     requests: Arc<Inbox<Request>>,
 }
 
 impl Suppression {
     pub(super) fn new(live: Arc<LiveState>, requests: Arc<Inbox<Request>>) -> Self {
-        Self { cache: Cache::default(), snooping: SharedMap::new(), live, requests }
+        Self {
+            cache: Cache::default(),
+            snooping: SharedMap::new(),
+            replies: Vec::new(),
+            live,
+            requests,
+        }
     }
 
-    /// Loads the static IP-to-MAC bindings of a new site, and clears the entries learned in domains whose MACs were
-    /// flushed.
+    /// Loads the static IP-to-MAC bindings of a new site. Entries of domains whose MACs were flushed must be confirmed
+    /// again, but stay: after a takeover, EVPN advertises them.
     pub(super) fn configure(&mut self, now: Duration, facts: &mut Facts) {
         let mut withdrawn = std::mem::take(&mut facts.withdrawn);
         withdrawn.extend(self.snooping.diff(&facts.snooping).into_iter().map(|(fid, ..)| *fid));
         self.snooping = facts.snooping.clone();
         let mut actions = Vec::new();
         if !withdrawn.is_empty() {
-            actions = self.cache.flush(|key| withdrawn.contains(&key.fid));
+            actions = self.cache.doubt(now, |key| withdrawn.contains(&key.fid));
         }
         actions.extend(self.cache.seed(now, std::mem::take(&mut facts.seeds)));
         self.act(actions);
@@ -46,7 +58,11 @@ impl Suppression {
         handling: Handling,
         frame: &ProtocolFrame,
     ) -> Option<Vec<u8>> {
-        let actions = self.cache.frame(now, frame.bridge_port.fid, handling, &frame.bytes);
+        let fid = frame.bridge_port.fid;
+        if handling == Handling::Refreshed && self.replies.len() < 2 * REFRESH_BATCH {
+            self.replies.push((fid, frame.bytes.to_vec()));
+        }
+        let actions = self.cache.frame(now, fid, handling, &frame.bytes);
         self.act(actions)
     }
 
@@ -58,7 +74,7 @@ impl Suppression {
     }
 
     /// Serves API requests. A reply to a caller that has gone is discarded.
-    pub(super) fn serve(&mut self, now: Duration) {
+    pub(super) fn serve(&mut self, now: Duration, facts: &Facts, transmitter: &mut Transmitter) {
         for request in self.requests.take() {
             match request {
                 Request::List(selection, reply) => {
@@ -66,9 +82,18 @@ impl Suppression {
                     let entries = entries.filter(|it| !self.snooping.contains_key(&it.key.fid));
                     let _ = reply.send(entries.filter(|it| selection.contains(it.key)).collect());
                 }
-                Request::Owners(known, reply) => {
-                    if known != Some(self.cache.version()) {
-                        let _ = reply.send((self.cache.version(), self.cache.owners().collect()));
+                Request::Addresses(known, reply) => {
+                    let version = self.cache.version();
+                    let owners =
+                        (known != Some(version)).then(|| (version, self.cache.owners().collect()));
+                    let due = self.cache.refreshes(now, |fid| facts.suppress.get(&fid).copied());
+                    let due = due.take(REFRESH_BATCH).collect();
+                    let replies = std::mem::take(&mut self.replies);
+                    let _ = reply.send(Addresses { owners, due, replies });
+                }
+                Request::Send(frames) => {
+                    for (to, frame) in frames {
+                        transmitter.inject_unlearned(to, &frame);
                     }
                 }
                 Request::Bind(bindings) => {

@@ -132,7 +132,7 @@ impl Thread {
             self.send_messages();
             self.send_pings();
             self.transmitter.announce(self.clock.now());
-            self.suppression.serve(self.clock.now());
+            self.suppression.serve(self.clock.now(), &self.facts, &mut self.transmitter);
             self.follow_time();
             self.sleep(load);
         }

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use bridge_model::types::InterfaceId;
+use bridge_model::types::{BridgePortRef, InterfaceId};
 use fwd::counters::PortSlot;
 use fwd_worker::{OriginateError, Originator};
 use wire::rarp;
@@ -11,6 +11,9 @@ use wire::tunnel::Mark;
 
 use super::pacing::SLEEP;
 use super::{Announcement, Content};
+
+/// The mark of a frame whose source other hosts do not learn.
+const UNLEARNED: Mark = Mark::REDIRECTED.flooded();
 
 pub(super) struct Transmitter {
     /// Transmit handle of each worker.
@@ -54,6 +57,14 @@ impl Transmitter {
         sent
     }
 
+    /// Sends a frame to one bridge port. Another host does not learn its source.
+    pub(super) fn inject_unlearned(&mut self, to: BridgePortRef, frame: &[u8]) {
+        let originator = self.originators.first_mut();
+        let sent =
+            originator.is_some_and(|it| it.inject_marked(to.fid, to.id, UNLEARNED, frame).is_ok());
+        self.count_sent(sent);
+    }
+
     /// Sends the announcements that are due.
     pub(super) fn announce(&mut self, now: Duration) {
         // Make up for the thread's sleep, but not for a pause: storm control would see a burst.
@@ -67,7 +78,7 @@ impl Transmitter {
                 }
                 Content::Probe(frame) => originator.inject(fid, bridge_port, frame),
                 Content::Query(frame) => {
-                    originator.inject_marked(fid, bridge_port, Mark::REDIRECTED.flooded(), frame)
+                    originator.inject_marked(fid, bridge_port, UNLEARNED, frame)
                 }
             });
             if matches!(result, Some(Err(OriginateError::Full))) {

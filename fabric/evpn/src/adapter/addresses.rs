@@ -23,9 +23,19 @@ pub(super) struct State {
     /// Addresses whose MAC or its place was learned more recently than any route for them. Only these replace a remote
     /// entry, as with MACs.
     fresh: BTreeSet<(Vni, IpAddr)>,
+    has_warned: bool,
 }
 
 impl State {
+    pub(super) fn record_ipv6_refused(&mut self) {
+        if !std::mem::replace(&mut self.has_warned, true) {
+            tracing::warn!(
+                "EVPN advertises no IPv6 address, because the kernel has IPv6 off on the devices slbrVNI; \
+                 set net.ipv6.conf.default.disable_ipv6=0, and delete those devices"
+            );
+        }
+    }
+
     fn of_mac(&self, vni: Vni, mac: IndividualMac) -> impl Iterator<Item = (Vni, IpAddr)> {
         let from = self.by_mac.range((vni, mac, Ipv4Addr::UNSPECIFIED.into())..);
         from.take_while(move |it| (it.0, it.1) == (vni, mac)).map(|it| (it.0, it.2))

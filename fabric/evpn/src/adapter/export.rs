@@ -5,6 +5,7 @@
 //! deferred until FRR is running again.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::time::Duration;
 
 use bridge_model::types::{IndividualMac, Vni};
@@ -145,6 +146,12 @@ impl Adapter {
     }
 
     pub(crate) fn refused(&mut self, now: Duration, request: Request, errno: Errno) {
+        // The admin has turned IPv6 off on this host. That must hold up no MAC and no IPv4 address.
+        if let (Request::Bind(_, _, IpAddr::V6(_), _), Errno::EINVAL | Errno::EAFNOSUPPORT) =
+            (request, errno)
+        {
+            return self.addresses.record_ipv6_refused();
+        }
         if self.export.refused.is_empty() {
             let remedy = match errno {
                 Errno::EPERM => "give sluiced CAP_NET_ADMIN",

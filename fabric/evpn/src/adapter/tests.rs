@@ -190,6 +190,21 @@ fn address_is_advertised_while_its_mac_is_local_and_yields_to_a_newer_route() {
 }
 
 #[test]
+fn kernel_without_ipv6_still_gets_ipv4_addresses() {
+    let mut rig = Rig::up();
+    rig.event(Event::Mac(vni(), mac()));
+    rig.add([bridged(PORT)]);
+    let [bind] = rig.event(Event::Address(vni(), "fd00::1".parse().unwrap(), Some(mac())))[..]
+    else {
+        panic!("one request is due");
+    };
+    rig.adapter.refused(rig.now, bind, Errno::EINVAL);
+
+    let requests = rig.event(Event::Address(vni(), ip(50), Some(mac())));
+    assert_eq!(requests, [Request::Bind(vni(), BRIDGE, ip(50), mac())]);
+}
+
+#[test]
 fn frr_restart_removes_only_peers_that_do_not_return() {
     let mut rig = Rig::up();
     rig.add([peer(8), peer(9)]);

@@ -5,7 +5,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use bridge_model::catalog::reason::PuntReason;
+use bridge_model::catalog::reason::{DropReason, PuntReason};
 use bridge_model::compile::ISOLATED_GROUP;
 use bridge_model::suppression::Handling;
 use bridge_model::types::{BridgePortRef, MacAddr};
@@ -16,6 +16,7 @@ use wire::neighbor::{
     Arp, Discovery, ETHER_TYPE_ARP, NEIGHBOR_ADVERTISEMENT, NEIGHBOR_SOLICITATION,
     ROUTER_ADVERTISEMENT, multicast_mac, solicited_node,
 };
+use wire::reserved::REFRESH;
 
 use crate::frame::{Frame, TaggedBytes};
 use crate::image::{ClassEntry, Image};
@@ -80,7 +81,12 @@ pub(super) fn suppress<K: Kernel, F: Frame>(
         action == Action::FLOOD && parsed.is_group() && !parsed.rx_meta.has_own_port();
     let known =
         if is_local_request { lookup_request(kernel, image, &parsed, frame.bytes()) } else { None };
+    let ends_here = action == Action::FLOOD && parsed.dst == REFRESH.to_u64();
+    if ends_here {
+        scratch.actions[index] = Action::drop(DropReason::Reserved);
+    }
     let handling = match &known {
+        None if ends_here && !parsed.rx_meta.has_own_port() => Handling::Refreshed,
         None => Handling::Bridged,
         Some((_, NeighborMatch { ticket: None, .. })) => Handling::Repeated,
         Some(_) => Handling::Answered,

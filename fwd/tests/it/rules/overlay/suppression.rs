@@ -3,7 +3,7 @@
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
-use bridge_model::catalog::reason::PuntReason;
+use bridge_model::catalog::reason::{DropReason, PuntReason};
 use oracle::Outcome;
 
 use super::{SITE, shown, teach, vxlan, world_of};
@@ -286,4 +286,12 @@ fn suppression_reply_over_port_mtu_is_dropped() {
     w.reconfigure(topology, view);
     assert_eq!(shown(&mut w, "vm1", &solicitation(2)), "answer !mtu_exceeded");
     assert_eq!(shown(&mut w, "vm1", &request("10.0.0.2")), "answer vm1");
+}
+
+#[test]
+fn s9_reply_to_a_refresh_is_not_flooded() {
+    let mut reply = arp(2, ("A", "10.0.0.1"), "*", "0.0.0.0");
+    reply.bytes[..6].copy_from_slice(&wire::reserved::REFRESH.octets());
+    assert_eq!(suppressing().send("vm1", &reply), Outcome::Dropped(DropReason::Reserved));
+    assert_eq!(shown(&mut world_of(SITE), "vm1", &reply), FLOODED, "no addresses are learned");
 }
