@@ -17,15 +17,16 @@ use crate::member::Overview;
 /// The observed state of each member.
 type View = BTreeMap<NodeId, PeerView>;
 
-/// Describes each single failure of an arbiter or a network that would end all leases. A compute host gets no
+/// Describes a single failure of an arbiter or a network that would end all leases. A compute host gets no
 /// heartbeats, and goes by who `has_reported`.
-pub(crate) fn lease_risks(
+pub(crate) fn lease_risk(
     state: &Replicated,
     heartbeats: &Overview,
     has_reported: impl Fn(&Name) -> bool,
-) -> Vec<String> {
-    let network = networks::shared(state, &heartbeats.view, &heartbeats.paths).map(str::to_owned);
-    too_few_arbiters(state, &heartbeats.view, has_reported).into_iter().chain(network).collect()
+) -> Option<String> {
+    let network =
+        || networks::shared(state, &heartbeats.view, &heartbeats.paths).map(str::to_owned);
+    too_few_arbiters(state, &heartbeats.view, has_reported).or_else(network)
 }
 
 /// Returns the gateway bridges that have trunks on several hosts but cannot fail over if one of those hosts crashes.

@@ -134,16 +134,22 @@ fn trunks_to_wire(trunks: &TrunkReports) -> cluster::TrunkReports {
         let states = LegState::REPORTED
             .into_iter()
             .filter_map(|(state, word)| Some((word.to_owned(), bitmap(trunk.states.get(&state)?))));
-        let forwarded = bitmap(&trunk.forwarded);
-        (name.to_string(), cluster::TrunkReport { forwarded, states: states.collect() })
+        let (forwarded, without_vteps) = (bitmap(&trunk.forwarded), bitmap(&trunk.without_vteps));
+        (
+            name.to_string(),
+            cluster::TrunkReport { forwarded, states: states.collect(), without_vteps },
+        )
     });
     cluster::TrunkReports { trunks: trunks.collect() }
 }
 
 fn trunks_from_wire(wire: &cluster::TrunkReports) -> TrunkReports {
     let trunks = wire.trunks.iter().filter_map(|(name, trunk)| {
-        let mut report =
-            TrunkReport { forwarded: from_bitmap(&trunk.forwarded), ..TrunkReport::default() };
+        let mut report = TrunkReport {
+            forwarded: from_bitmap(&trunk.forwarded),
+            without_vteps: from_bitmap(&trunk.without_vteps),
+            ..TrunkReport::default()
+        };
         for (word, vids) in &trunk.states {
             let known = LegState::REPORTED.into_iter().find(|(_, known)| known == word);
             let state = known.map_or(LegState::Doubtful, |(state, _)| state);
@@ -211,7 +217,8 @@ mod tests {
     fn report_round_trips_through_protobuf() {
         let states = LegState::REPORTED.into_iter().zip(VlanId::all());
         let states = states.map(|((state, _), vid)| (state, VlanSet::from_iter([vid]))).collect();
-        let trunk = TrunkReport { forwarded: VlanSet::all(), states };
+        let trunk =
+            TrunkReport { forwarded: VlanSet::all(), states, without_vteps: VlanSet::all() };
         let report = Report {
             trunks: Some([("t".parse().unwrap(), trunk)].into()),
             has_controller_problem: true,

@@ -21,6 +21,7 @@ use crate::state::Shared;
 use crate::state::peers::{self, PeerState};
 use crate::state::workers::WorkerView;
 use crate::status::STALLED;
+use crate::status::vteps::stale_vnis;
 
 /// Time between two samples.
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -30,14 +31,19 @@ const INTERVAL: Duration = Duration::from_millis(250);
 pub async fn report(cluster: Cluster, shared: Arc<Shared>, keeper: Arc<LeaseKeeper>) {
     let (_running, stopped) = mpsc::channel::<()>();
     let sampler = tokio::task::spawn_blocking(move || {
-        let mut continuity = BTreeMap::new();
+        let (mut continuity, mut stale) = (BTreeMap::new(), Vec::new());
         loop {
             if let Some(mut observed) = shared.observed.try_lock_for(INTERVAL) {
                 observed.coverage = cluster.coverage();
                 continuity.clone_from(&observed.continuity);
+                let site = shared.site();
+                stale = stale_vnis(&site, &observed, shared.now())
+                    .map(|it| it.bridge.clone())
+                    .collect();
             }
             let (own, trunks) = with_data_plane(&shared, &keeper, |plane| {
-                let trunks = plane.trunks(&continuity, |slot| keeper.is_open(slot));
+                let mut trunks = plane.trunks(&continuity, |slot| keeper.is_open(slot));
+                plane.mark_stale_vnis(&stale, &mut trunks);
                 (plane.forwarded_on(&trunks), trunks)
             });
             cluster.report_sightings(sightings(&cluster, &shared, &keeper, &own), trunks);

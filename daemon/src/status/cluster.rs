@@ -29,12 +29,12 @@ pub(super) fn conditions(observed: &Observed, dead: &BTreeSet<&Name>, list: &mut
     let leaderless = view.leaderless.filter(election).filter(|_| !storage::hides_leader(view));
     if leaderless.is_some() {
         let condition = Condition::new(Reason::NoLeader, HOST, "the cluster has no leader");
-        let (effect, remedy) = (Some(no_leader_effect(view)), no_leader_remedy(view));
+        let (effect, remedy) = (Some(no_leader_effect(view)), majority_remedy(view));
         list.push(Condition { age: leaderless, effect, remedy, ..condition });
     }
     if has_lost_lease(view) {
         let condition = Condition::new(Reason::LeaseLost, HOST, lease_lost(view));
-        list.push(Condition { age: view.unleased, ..condition });
+        list.push(Condition { age: view.unleased, remedy: majority_remedy(view), ..condition });
     }
     storage::conditions(view, list);
     for found in observed.coverage.conditions() {
@@ -89,7 +89,7 @@ pub(super) fn conditions(observed: &Observed, dead: &BTreeSet<&Name>, list: &mut
     }
     for (reason, member, message) in member_conditions(view, dead) {
         let remedy =
-            takeover_remedy(&observed.coverage, member).filter(|_| reason == Reason::MemberSilent);
+            (reason == Reason::MemberSilent).then(|| silent_remedy(&observed.coverage, member));
         list.push(Condition {
             remedy,
             ..Condition::new(reason, format!("members/{member}"), message)
@@ -105,7 +105,7 @@ fn no_leader_effect(view: &ClusterView) -> &'static str {
     }
 }
 
-fn no_leader_remedy(view: &ClusterView) -> Option<String> {
+fn majority_remedy(view: &ClusterView) -> Option<String> {
     let absent = if view.lost_arbiters.is_empty() { &view.silent } else { &view.lost_arbiters };
     let names = Some(abridge(absent, 4)).filter(|names| !names.is_empty())?;
     let alone = ". If the other gateways are off and stay off, run `sluice cluster forward-alone` on the surviving one";
@@ -113,14 +113,21 @@ fn no_leader_remedy(view: &ClusterView) -> Option<String> {
     Some(format!("Start {names}, or repair the network between the members{alone}."))
 }
 
-/// Returns the remedy for a silent gateway whose VLANs all pass on others.
-fn takeover_remedy(coverage: &Coverage, member: &Name) -> Option<String> {
+fn silent_remedy(coverage: &Coverage, member: &Name) -> String {
     let own = || coverage.verdicts.iter().filter(|one| one.legs_on(member).next().is_some());
-    let heirs: BTreeSet<&Name> = own().flat_map(VlanVerdict::forwarders).collect();
-    (!heirs.is_empty() && !heirs.contains(member) && own().all(|one| one.state.passes())).then(|| {
-        let heirs = abridge(heirs, 3);
-        format!("Its VLANs pass on {heirs}. Start {member}, or repair its network, to have a backup again.")
-    })
+    let others: BTreeSet<&Name> = own().flat_map(VlanVerdict::forwarders).collect();
+    let start = format!("Start {member}, or repair its network");
+    if own().any(|one| !one.state.passes()) {
+        format!(
+            "{start}. If it is off and stays off, run `sluice cluster forward-alone` on the surviving gateway."
+        )
+    } else if others.contains(member) {
+        format!("It still forwards. Repair the management network of {member}.")
+    } else if others.is_empty() {
+        format!("{start}. If it is gone for good, run `sluice cluster remove {member}`.")
+    } else {
+        format!("Its VLANs pass on {}. {start}, to have a backup again.", abridge(others, 3))
+    }
 }
 
 /// Returns the conditions of other members.
@@ -277,7 +284,7 @@ mod tests {
             state: VlanState::NoBackup,
             far_side: failover::coverage::FarSide::Inside,
             legs: Vec::new(),
-            risks: vec!["host gw-a fails".to_owned()],
+            risk: Some("host gw-a fails".to_owned()),
         }];
         let coverage = Coverage { verdicts, has_several_gateways: true, ..Coverage::default() };
         let mut observed = Observed { coverage: coverage.into(), ..Observed::default() };

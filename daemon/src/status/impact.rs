@@ -147,7 +147,7 @@ trunks: [{name: t-gw-a, gatewayBridge: gw, host: gw-a, interface: eth1}]
             state,
             far_side: failover::coverage::FarSide::Inside,
             legs,
-            risks: Vec::new(),
+            risk: None,
         }];
         let coverage = &Coverage { verdicts, ..Coverage::default() };
         let site = &testing::shared(SITE, &["up0", "up1", "eth1"]).site();

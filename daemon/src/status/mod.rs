@@ -11,7 +11,7 @@ mod port_limits;
 mod site;
 mod storage;
 mod summary;
-mod vteps;
+pub(crate) mod vteps;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -334,6 +334,8 @@ fn remedy(note: &Note, site: &SiteView) -> Option<&'static str> {
         Note::NoVni { .. } if zones.any(is_of_ovn) => Some(
             "Set `vni` on the bridge, and the same number as `requested-tnl-key` of its network in OVN.",
         ),
+        Note::NoVni { .. } => Some("Set `vni` on the bridge."),
+        Note::NoCommonZone { .. } => Some("Put both hosts into one of `tunnelZones`."),
         Note::StaticNotInForce { .. } => Some(
             "Bring its port up (`sluice ports`, `sluice tunnels`), correct `port`, or remove the entry.",
         ),
@@ -343,6 +345,10 @@ fn remedy(note: &Note, site: &SiteView) -> Option<&'static str> {
         Note::UnderlayWaiting { interface, .. } if site.topology.lags.contains_key(interface) => {
             Some("A LAG has this name: write `lag` in place of `interface` on the underlay link.")
         }
+        Note::UnderlayWaiting { .. } => Some(
+            "Add the interface (`sluice interface add`), or correct `interface` on the underlay link.",
+        ),
+        Note::NoUnderlay { .. } => Some("Set `underlay` on the host."),
         Note::KernelMissing { .. } => Some(
             "Add an interface of kind tap (`sluice interface add`), or correct `kernel` on the underlay link.",
         ),
@@ -438,7 +444,10 @@ fn bpdus_on_access(site: &SiteView, observed: &Observed, now: Duration, list: &m
             ago.as_secs(),
             wire::text::describe(&sample.head)
         );
-        list.push(Condition::new(Reason::BpduOnAccess, object, message));
+        let remedy = object.strip_prefix('@').map(|peer| {
+            format!("Turn off spanning tree on the bridges of {peer}, or remove its second way into the VLAN. Sluice passes no BPDU, and cuts a loop by its own probes.")
+        });
+        list.push(Condition { remedy, ..Condition::new(Reason::BpduOnAccess, object, message) });
     }
 }
 

@@ -85,7 +85,20 @@ fn down(site: &SiteView, dead: &BTreeSet<&Name>, seen: &ProtocolView, list: &mut
         let hint = if is_routed && is_external { TTL_HINT } else { "" };
         let message = format!("BFD with {}: {why}{hint}", peer.remote);
         let object = peers::object(&site.topology, &peer.name).to_string();
-        list.push(Condition::new(Reason::TunnelDown, object, message));
+        let name = &peer.name;
+        let remedy = if is_external {
+            format!(
+                "Check that {name} is up, reachable and runs BFD with this host. If it has no BFD, remove `bfd` from its tunnel."
+            )
+        } else {
+            format!(
+                "Check the underlay between this host and {name}: `sluice tunnels {name} -o wide` shows each path."
+            )
+        };
+        list.push(Condition {
+            remedy: Some(remedy),
+            ..Condition::new(Reason::TunnelDown, object, message)
+        });
     }
 }
 

@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use bridge_model::catalog::reason::DropReason;
+use bridge_model::topology::Tunnel;
+use bridge_model::types::{Name, Vni};
 use fwd::counters::PortSlot;
 
 use crate::state::conditions::{Condition, Reason};
@@ -22,15 +24,9 @@ pub(super) fn conditions(
     now: Duration,
     list: &mut Vec<Condition>,
 ) {
-    let recent = |reason, shown| {
-        let slots = (0..site.slots.owners().len()).filter_map(PortSlot::from_index);
-        let samples = slots.filter_map(move |slot| observed.samples.get(slot, reason));
-        let samples = samples.filter(move |(time, _)| now.saturating_sub(*time) < shown);
-        samples.filter_map(|(_, sample)| Outer::of_sample(sample))
-    };
-    let groups = recent(DropReason::GroupUnknown, SHOWN).filter_map(|it| unknown_group(site, it));
-    let vnis =
-        recent(DropReason::VniUnknown, STALE_SHOWN).filter_map(|it| stale_vni(site, observed, it));
+    let groups = recent(site, observed, now, DropReason::GroupUnknown, SHOWN);
+    let groups = groups.filter_map(|it| unknown_group(site, it));
+    let vnis = stale_vnis(site, observed, now).map(|stale| stale.condition(site));
     for condition in groups.chain(vnis) {
         let is_same = |other: &Condition| {
             other.reason == condition.reason && other.object == condition.object
@@ -41,20 +37,59 @@ pub(super) fn conditions(
     }
 }
 
-fn stale_vni(
+/// The outer headers of each link's newest packet that was dropped for `reason`, if that is less than `shown` ago.
+fn recent(
     site: &SiteView,
     observed: &Observed,
-    Outer { source, vni, .. }: Outer,
-) -> Option<Condition> {
-    let bridge = observed.coverage.former_vnis.get(&vni)?;
-    let tunnel = &site.topology.tunnels.values().find(|tunnel| tunnel.remote == source)?.name;
-    let now = match site.topology.bridges.get(bridge).map(|bridge| bridge.vni) {
-        Some(Some(new)) => format!("has VNI {new} now"),
-        Some(None) => "has no VNI now".to_owned(),
-        None => "is deleted".to_owned(),
-    };
-    let message = format!("{source} still sends VNI {vni} of bridges/{bridge}, which {now}");
-    Some(Condition::new(Reason::StaleVni, format!("tunnels/{tunnel}"), message))
+    now: Duration,
+    reason: DropReason,
+    shown: Duration,
+) -> impl Iterator<Item = Outer> {
+    let slots = (0..site.slots.owners().len()).filter_map(PortSlot::from_index);
+    let samples = slots.filter_map(move |slot| observed.samples.get(slot, reason));
+    let samples = samples.filter(move |(time, _)| now.saturating_sub(*time) < shown);
+    samples.filter_map(|(_, sample)| Outer::of_sample(sample))
+}
+
+/// A VTEP that sends the VNI which a bridge had before.
+#[derive(Debug)]
+pub(crate) struct StaleVni<'a> {
+    tunnel: &'a Tunnel,
+    vni: Vni,
+    pub(crate) bridge: &'a Name,
+}
+
+pub(crate) fn stale_vnis<'a>(
+    site: &'a SiteView,
+    observed: &'a Observed,
+    now: Duration,
+) -> impl Iterator<Item = StaleVni<'a>> {
+    let dropped = recent(site, observed, now, DropReason::VniUnknown, STALE_SHOWN);
+    dropped.filter_map(|Outer { source, vni, .. }| {
+        let bridge = observed.coverage.former_vnis.get(&vni)?;
+        let tunnel = site.topology.tunnels.values().find(|tunnel| tunnel.remote == source)?;
+        Some(StaleVni { tunnel, vni, bridge })
+    })
+}
+
+impl StaleVni<'_> {
+    fn condition(&self, site: &SiteView) -> Condition {
+        let Self { tunnel: Tunnel { name, remote, .. }, vni, bridge } = self;
+        let current = site.topology.bridges.get(*bridge).map(|bridge| bridge.vni);
+        let (now, step) = match current {
+            Some(Some(new)) => (
+                format!("has VNI {new} now"),
+                format!(
+                    "move the guests of {name} to VNI {new} (for Linux, see `sluice fabric linux {name}`), and delete VNI {vni} there"
+                ),
+            ),
+            Some(None) => ("has no VNI now".to_owned(), format!("delete VNI {vni} on {name}")),
+            None => ("is deleted".to_owned(), format!("delete VNI {vni} on {name}")),
+        };
+        let message = format!("{remote} still sends VNI {vni} of bridges/{bridge}, which {now}");
+        let remedy = Some(format!("Run `sluice undo` if the change was a slip. Otherwise {step}."));
+        Condition { remedy, ..Condition::new(Reason::StaleVni, format!("tunnels/{name}"), message) }
+    }
 }
 
 /// Returns `None` if the current site would no longer refuse the frame.
@@ -83,7 +118,7 @@ fn unknown_group(
 mod tests {
     use std::net::IpAddr;
 
-    use bridge_model::types::{InterfaceId, MacAddr, Vni};
+    use bridge_model::types::{InterfaceId, MacAddr};
     use failover::coverage::Coverage;
     use fwd::DropSample;
     use wire::ip::Datagram;

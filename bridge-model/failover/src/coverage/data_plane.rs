@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use bridge_model::compile::{Class, FailedOver, FidTable, Link, Tables, TaggedClasses};
-use bridge_model::topology::{RedundancyMode, TrunkPort, VlanSet};
+use bridge_model::topology::{ControlPlane, GatewayBridge, RedundancyMode, TrunkPort, VlanSet};
 use bridge_model::types::{InterfaceId, Name};
 
-use super::{LegState, TrunkReport, TrunkReports, trunk_hosts};
+use super::{LegState, TrunkReport, TrunkReports};
 use crate::Vids;
 use crate::gateway::{DeadlineSlot, Host, is_connected};
 use crate::probing::Continuity;
@@ -54,7 +54,7 @@ impl DataPlane<'_> {
         let changed = has_taken_over.then(|| self.tables.failed_over(self.failed_over));
         let running = DataPlane { tables: changed.as_ref().unwrap_or(self.tables), ..self };
         let Host { topology, view } = self.host;
-        let (mut reports, underlay) = (TrunkReports::new(), self.underlay_fault());
+        let (mut reports, has_lost_underlay) = (TrunkReports::new(), self.has_lost_underlay());
         for trunk in topology.trunks.values() {
             if topology.links_of_trunk(trunk).iter().all(|link| link.host != view.host) {
                 continue;
@@ -65,14 +65,32 @@ impl DataPlane<'_> {
             let open = working.find(|id| is_open(&self.deadline_slot(trunk, *id)));
             let forwarded = open.map(|id| running.bridged(gateway, id)).unwrap_or_default();
             let mut states = self.states(trunk, continuity.get(&trunk.name));
-            if let Some(fault) = underlay {
-                let links = topology.links_of(gateway).filter(|link| self.has_vni(&link.bridge));
-                states.insert(fault, links.map(|link| link.key.vid).collect());
+            let vids = |test: &dyn Fn(&Name) -> bool| {
+                let links = topology.links_of(gateway).filter(|link| test(&link.bridge));
+                links.map(|link| link.key.vid).collect()
+            };
+            if has_lost_underlay {
+                states.insert(LegState::NoUnderlay, vids(&|bridge| self.has_vni(bridge)));
+            } else if !view.peers_down.is_empty() {
+                states.insert(LegState::NoTunnel, vids(&|bridge| self.has_lost_peers(bridge)));
             }
             states.retain(|_, vids| !vids.is_empty());
-            reports.insert(trunk.name.clone(), TrunkReport { forwarded, states });
+            let without_vteps = self.without_vteps(gateway);
+            reports.insert(trunk.name.clone(), TrunkReport { forwarded, states, without_vteps });
         }
         reports
+    }
+
+    /// Adds to the reports that a VTEP still sends the former VNI of these `bridges`.
+    pub fn mark_stale_vnis(self, bridges: &[Name], trunks: &mut TrunkReports) {
+        let (site, index) = (self.host.topology, self.host.topology.index());
+        for key in bridges.iter().flat_map(|bridge| index.links_of_bridge(bridge)) {
+            for (name, report) in &mut *trunks {
+                if site.trunks.get(name).is_some_and(|it| it.gateway_bridge == key.gateway_bridge) {
+                    report.states.entry(LegState::StaleVni).or_default().insert(key.vid);
+                }
+            }
+        }
     }
 
     fn states(self, trunk: &TrunkPort, seen: Option<&Continuity>) -> BTreeMap<LegState, VlanSet> {
@@ -99,15 +117,29 @@ impl DataPlane<'_> {
         states
     }
 
-    fn underlay_fault(self) -> Option<LegState> {
-        if self.has_lost_underlay() {
-            return Some(LegState::NoUnderlay);
+    fn without_vteps(self, gateway: &Name) -> VlanSet {
+        let (Host { topology, view }, index) = (self.host, self.host.topology.index());
+        let mut zones =
+            index.zones_of_host(&view.host).filter_map(|it| topology.tunnel_zones.get(it));
+        let transits = topology.gateway_bridges.get(gateway).is_some_and(GatewayBridge::transits);
+        if transits || zones.all(|zone| zone.control_plane == ControlPlane::None) {
+            return VlanSet::default();
         }
-        let (gateways, down) = (trunk_hosts(self.host.topology), &self.host.view.peers_down);
-        let peers = self.tables.underlay.peers.iter().map(|peer| &peer.name);
-        let mut others = peers.filter(|name| !gateways.contains(name)).peekable();
-        let are_down = others.peek().is_some() && others.all(|name| down.contains(name));
-        are_down.then_some(LegState::NoTunnel)
+        let leads_on = |bridge: &Name| {
+            view.fabric.peer_vnis.contains_key(bridge) || index.attachment_count(bridge) > 1
+        };
+        let links = topology.links_of(gateway).filter(|link| leads_on(&link.bridge));
+        topology.linked_vids(gateway).difference(&links.map(|link| link.key.vid).collect())
+    }
+
+    /// Whether all that a bridge's one VLAN leads to is behind tunnels that BFD has found down.
+    fn has_lost_peers(self, bridge: &Name) -> bool {
+        let (index, view) = (self.host.topology.index(), self.host.view);
+        let mut peers = index.port_hosts(bridge).chain(index.tunnels_of_bridge(bridge)).peekable();
+        peers.peek().is_some()
+            && peers.all(|peer| view.peers_down.contains(peer))
+            && !view.fabric.peer_vnis.contains_key(bridge)
+            && index.links_of_bridge(bridge).nth(1).is_none()
     }
 
     pub(crate) fn working_interfaces(self, trunk: &TrunkPort) -> Vec<InterfaceId> {

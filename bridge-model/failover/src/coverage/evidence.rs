@@ -48,8 +48,10 @@ pub struct Evidence {
     pub fenced: BTreeSet<Name>,
     /// The fresh reports, by member.
     pub reports: BTreeMap<Name, MemberReport>,
-    /// The single failures that would end all leases.
-    pub lease_risks: Vec<String>,
+    /// A single failure that would end all leases.
+    pub lease_risk: Option<String>,
+    /// The gateways and witnesses without a fresh report.
+    pub silent_voters: BTreeSet<Name>,
 }
 
 impl Evidence {
@@ -85,12 +87,14 @@ impl Evidence {
                 report.resigned.extend(lost.map(|(name, _)| name.clone()));
             }
         }
-        let lease_risks =
-            spof::lease_risks(state, observer.heartbeats, |name| reports.contains_key(name));
+        let lease_risk =
+            spof::lease_risk(state, observer.heartbeats, |name| reports.contains_key(name));
         let fenced = observer.heartbeats.failed.members.iter();
         let fenced = fenced.filter_map(|id| Some(state.members.get(*id)?.name.clone()));
         let fenced = fenced.filter(|name| name != observer.name).collect();
-        Self { forwarding, unknown, fenced, reports, lease_risks }
+        let silent_voters = hubs().map(|member| member.name.clone());
+        let silent_voters = silent_voters.filter(|name| !reports.contains_key(name)).collect();
+        Self { forwarding, unknown, fenced, reports, lease_risk, silent_voters }
     }
 }
 

@@ -22,7 +22,9 @@ pub enum LegState {
     Doubtful,
     /// The host takes no VLAN over, but may go on forwarding as a last resort.
     Resigned,
-    /// BFD is down with every peer that is not a gateway. Those peers may just be off.
+    /// An external VTEP still sends the VNI that the VLAN's bridge had before.
+    StaleVni,
+    /// BFD is down with every peer that the VLAN leads to. Those peers may just be off.
     NoTunnel,
     /// The tree has opened both ends of a pseudowire, which is therefore the path between the switches.
     Interconnecting,
@@ -35,7 +37,7 @@ pub enum LegState {
 
 impl LegState {
     /// The states that members report, each with its word on the wire.
-    pub const REPORTED: [(Self, &'static str); 11] = [
+    pub const REPORTED: [(Self, &'static str); 12] = [
         (Self::Blocked, "blocked"),
         (Self::NoUnderlay, "no-underlay"),
         (Self::Down, "down"),
@@ -43,6 +45,7 @@ impl LegState {
         (Self::Missing, "missing"),
         (Self::TreeBlocked, "tree-blocked"),
         (Self::Doubtful, "doubtful"),
+        (Self::StaleVni, "stale-vni"),
         (Self::NoTunnel, "no-tunnel"),
         (Self::Interconnecting, "interconnecting"),
         (Self::Joined, "joined"),
@@ -53,7 +56,12 @@ impl LegState {
     pub const fn is_usable(self) -> bool {
         matches!(
             self,
-            Self::NoTunnel | Self::Interconnecting | Self::Joined | Self::Passing | Self::Assumed
+            Self::StaleVni
+                | Self::NoTunnel
+                | Self::Interconnecting
+                | Self::Joined
+                | Self::Passing
+                | Self::Assumed
         )
     }
 
@@ -75,7 +83,8 @@ impl LegState {
             Self::TreeBlocked => format!("spanning tree has not opened the switch port of {trunk}"),
             Self::Doubtful => format!("probes are lost between {trunk} and another trunk"),
             Self::Resigned => format!("the trunk, underlay or controller of {host} does not work"),
-            Self::NoTunnel => format!("{host} reaches no compute host or VTEP"),
+            Self::StaleVni => "a VTEP still sends the former VNI".to_owned(),
+            Self::NoTunnel => format!("{host} reaches no compute host or VTEP for {vlans}"),
             Self::Interconnecting | Self::Joined | Self::Passing | Self::Assumed => {
                 format!("{host} has a working trunk, but is not the forwarder")
             }
@@ -90,6 +99,8 @@ pub struct TrunkReport {
     pub forwarded: VlanSet,
     /// The VLANs in each state. The sets may overlap.
     pub states: BTreeMap<LegState, VlanSet>,
+    /// The VLANs whose bridge has nothing but its link, because the host's controller names no VTEP for it.
+    pub without_vteps: VlanSet,
 }
 
 /// A host's reports, by trunk.

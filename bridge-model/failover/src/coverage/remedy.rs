@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::{FarSide, Leg, LegState, VlanState, VlanVerdict};
+use bridge_model::text::abridge;
+
+use super::{Evidence, FarSide, Leg, LegState, VlanState, VlanVerdict};
 
 impl VlanVerdict {
     /// Says how to bring the VLANs back, or their backup. `None` if no leg shows what is wrong.
@@ -22,6 +24,29 @@ impl VlanVerdict {
             "Have a trunk of another gateway carry the VLANs: see its `allowed` and `admin`.";
         let steps = steps.into_iter().reduce(|first, next| format!("{first} {next}"));
         steps.or_else(|| is_on_one_host.then(|| missing.to_owned()))
+    }
+
+    /// Like [`Self::remedy`], for VLANs that wait for a host or its trunk.
+    pub(super) fn remedy_for_waiting(&self) -> Option<String> {
+        let is_gone = |leg: &Leg| leg.state == LegState::Absent && !leg.is_drained;
+        let can_go_alone = self.legs.iter().any(is_gone) && self.legs.iter().any(Leg::is_available);
+        let alone = " If it is off and stays off, run `sluice cluster forward-alone` on the surviving gateway.";
+        Some(self.remedy()? + if can_go_alone { alone } else { "" })
+    }
+}
+
+impl Evidence {
+    /// The step against [`Self::lease_risk`]. `None` while an arbiter that has restarted waits for its assignment.
+    pub(super) fn lease_remedy(&self) -> Option<String> {
+        if self.silent_voters.is_empty() {
+            let step = "Give heartbeats a second path: a tunnel zone for the gateways, or a second cluster address.";
+            return self
+                .lease_risk
+                .as_ref()
+                .is_some_and(|risk| risk.contains("heartbeats"))
+                .then(|| step.to_owned());
+        }
+        Some(format!("Start {}, or repair its network.", abridge(&self.silent_voters, 3)))
     }
 }
 
@@ -49,7 +74,8 @@ impl Leg {
             LegState::NotProgrammed | LegState::Blocked | LegState::Resigned => {
                 format!("See `sluice status` on {host}, which names the cause.")
             }
-            LegState::NoTunnel
+            LegState::StaleVni
+            | LegState::NoTunnel
             | LegState::Interconnecting
             | LegState::Joined
             | LegState::Passing

@@ -55,8 +55,8 @@ pub struct VlanVerdict {
     pub state: VlanState,
     pub far_side: FarSide,
     pub legs: Vec<Leg>,
-    /// The single failures that would stop the VLANs, each as a clause that can follow "if".
-    pub risks: Vec<String>,
+    /// A single failure that would stop the VLANs, as a clause that can follow "if".
+    pub risk: Option<String>,
 }
 
 impl VlanVerdict {
@@ -133,6 +133,8 @@ impl VlanVerdict {
     pub fn is_doubtful(&self) -> bool {
         let mut passing = self.legs.iter().filter(|leg| leg.passes()).peekable();
         passing.peek().is_some()
-            && passing.all(|leg| matches!(leg.state, LegState::Doubtful | LegState::NoTunnel))
+            && passing.all(|leg| {
+                matches!(leg.state, LegState::Doubtful | LegState::StaleVni | LegState::NoTunnel)
+            })
     }
 }

@@ -108,7 +108,9 @@ impl Walk<'_> {
             sets.extend(&trunk.allowed);
             let reports = self.evidence.reports.values();
             for report in reports.filter_map(|report| report.trunks.as_ref()?.get(&trunk.name)) {
-                sets.extend(report.states.values().chain([&report.forwarded]));
+                sets.extend(
+                    report.states.values().chain([&report.forwarded, &report.without_vteps]),
+                );
             }
         }
         sets.into_iter().fold(vec![vids.clone()], |classes, set| {
@@ -130,17 +132,28 @@ impl Walk<'_> {
             legs.extend(link_counts.iter().map(|(host, count)| self.leg(trunk, host, *count, vid)));
         }
         let (gateway, state) = (self.gateway.clone(), VlanState::Unknown);
-        let mut verdict = VlanVerdict { gateway, vids, state, far_side, legs, risks: Vec::new() };
-        verdict.risks = self.risks(&verdict, vid);
+        let mut verdict = VlanVerdict { gateway, vids, state, far_side, legs, risk: None };
+        if self.lacks_vteps(&verdict, vid) {
+            verdict.far_side = FarSide::Nowhere;
+        }
+        verdict.risk = self.risk(&verdict, vid);
         verdict.state = match verdict.forwarders().len() {
             0 if verdict.legs.iter().any(|leg| leg.forwards.is_none()) => VlanState::Unknown,
             0 => VlanState::Down,
             1 if verdict.is_doubtful() => VlanState::Unknown,
-            1 if verdict.risks.is_empty() && self.has_failover => VlanState::Redundant,
+            1 if verdict.risk.is_none() && self.has_failover => VlanState::Redundant,
             1 => VlanState::NoBackup,
             _ => VlanState::Duplicated,
         };
         Some(verdict)
+    }
+
+    /// Whether the controller of a forwarder names no VTEP for the VLAN. Its last VM may just have gone.
+    fn lacks_vteps(&self, verdict: &VlanVerdict, vid: VlanId) -> bool {
+        let report =
+            |leg: &Leg| self.evidence.reports.get(&leg.host)?.trunks.as_ref()?.get(&leg.trunk);
+        let mut reports = verdict.legs.iter().filter(|leg| leg.passes()).filter_map(report);
+        reports.any(|report| report.without_vteps.contains(vid))
     }
 
     fn leg(&self, trunk: &TrunkPort, host: &Name, link_count: usize, vid: VlanId) -> Leg {
@@ -179,7 +192,8 @@ impl Walk<'_> {
         }
     }
 
-    fn risks(&self, verdict: &VlanVerdict, vid: VlanId) -> Vec<String> {
+    /// Only the first risk is named, because one missing gateway takes a trunk, an arbiter and a heartbeat path with it.
+    fn risk(&self, verdict: &VlanVerdict, vid: VlanId) -> Option<String> {
         let is_used = |leg: &Leg| leg.is_available() || leg.passes();
         let hosts = verdict.hosts(is_used);
         let essential: BTreeSet<&Name> =
@@ -187,7 +201,7 @@ impl Walk<'_> {
         let counts = |leg: &&Leg| essential.contains(&leg.host) && is_used(leg);
         let legs: Vec<&Leg> = verdict.legs.iter().filter(counts).collect();
         let of_hosts = match legs[..] {
-            [] if verdict.far_side == FarSide::Lost => return Vec::new(),
+            [] if verdict.far_side == FarSide::Lost => return None,
             // The VLANs must not read as safe while the hold time delays their verdict.
             [] if hosts.is_empty() => Some("no trunk starts to work".to_owned()),
             [] if self.without_backup.contains(vid) => {
@@ -212,8 +226,7 @@ impl Walk<'_> {
             }
         };
         let needs_arbiters = hosts.len() > 1 || !hosts.is_empty() && self.leased.contains(vid);
-        let of_leases = self.evidence.lease_risks.iter().filter(|_| needs_arbiters);
-        of_hosts.into_iter().chain(of_leases.cloned()).collect()
+        of_hosts.or_else(|| self.evidence.lease_risk.clone().filter(|_| needs_arbiters))
     }
 
     /// Says what keeps the trunks of other hosts from standing in for `host`, if there are any.

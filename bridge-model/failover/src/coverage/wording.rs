@@ -57,7 +57,7 @@ impl VlanVerdict {
     /// Like [`Self::cause`], with `vlans` as the noun or pronoun for the VLANs.
     pub fn cause_for(&self, vlans: &str) -> String {
         let forwarders = self.forwarders();
-        match (self.state, self.risks.first()) {
+        match (self.state, &self.risk) {
             (VlanState::Redundant, _) => String::new(),
             (VlanState::NoBackup, _) if forwarders.len() > 1 => {
                 format!("{} is taking {vlans} over", either(&forwarders))
@@ -173,33 +173,43 @@ impl Coverage {
         for one in self.by_cause().iter().filter(|one| one.state.has_failed()) {
             let (gateway, vlans) = (&one.gateway, named(&one.vids));
             if one.state == VlanState::Duplicated {
-                add(Reason::VlansDuplicated, gateway, one.cause_for(&vlans), None);
+                let remedy = format!(
+                    "Stop sluiced on {}, so that one is left. Then see in `sluice cluster status` whether they are members and run the same revision.",
+                    either(&one.forwarders())
+                );
+                add(Reason::VlansDuplicated, gateway, one.cause_for(&vlans), Some(remedy));
                 continue;
             }
             let message = format!("no gateway forwards {vlans}: {}", one.cause());
             add(Reason::VlansDown, gateway, message, one.remedy());
             if let Some(awaited) = one.awaited() {
                 let verb = by_number(&one.vids, "waits", "wait");
-                add(Reason::VlansWaiting, gateway, format!("{vlans} {verb} for {awaited}"), None);
+                let message = format!("{vlans} {verb} for {awaited}");
+                add(Reason::VlansWaiting, gateway, message, one.remedy_for_waiting());
             }
         }
         for gateway in &self.without_failover {
             let message =
                 "its trunks are on several hosts, but none takes over from a host that crashes";
-            add(Reason::NoFailover, gateway, message.to_owned(), None);
+            let remedy = if self.has_several_gateways {
+                "Add a witness on a third machine: `sluice cluster token --join witness`. If one has just joined, wait a few seconds."
+            } else {
+                "Join the other gateway: `sluice cluster token --join gateway`."
+            };
+            add(Reason::NoFailover, gateway, message.to_owned(), Some(remedy.to_owned()));
         }
-        let mut risks = BTreeMap::<&Name, (BTreeMap<&[String], VlanSet>, BTreeSet<_>)>::new();
+        let mut risks = BTreeMap::<&Name, (BTreeMap<&String, VlanSet>, BTreeSet<_>)>::new();
         for one in self.verdicts.iter().filter(|one| one.state != VlanState::Down) {
-            if self.has_several_gateways && !one.risks.is_empty() {
+            if let Some(risk) = one.risk.as_ref().filter(|_| self.has_several_gateways) {
                 let (vids, remedies) = risks.entry(&one.gateway).or_default();
-                vids.entry(&one.risks).or_default().add(&one.vids);
-                remedies.extend(one.remedy());
+                vids.entry(risk).or_default().add(&one.vids);
+                remedies.extend(one.remedy().or_else(|| self.evidence.lease_remedy()));
             }
         }
         for (gateway, (risks, remedies)) in risks {
-            let clauses = risks.iter().map(|(risks, vids)| {
+            let clauses = risks.iter().map(|(risk, vids)| {
                 let verb = by_number(vids, "stops", "stop");
-                format!("{} {verb} if {}", named(vids), risks.join(", or if "))
+                format!("{} {verb} if {risk}", named(vids))
             });
             let remedy = remedies.into_iter().reduce(|first, next| format!("{first} {next}"));
             add(Reason::SingleFailure, gateway, clauses.collect::<Vec<_>>().join("; "), remedy);

@@ -7,7 +7,7 @@ use bridge_model::topology::{Index, Kind, LinkKey, ObjectRef, RedundancyMode, To
 use bridge_model::types::{Name, Revision};
 
 use super::{Fault, HostLinks, Readiness, Reason};
-use crate::coverage::{Coverage, VlanState};
+use crate::coverage::{Coverage, FarSide, VlanState};
 
 /// The hosts with a trunk that is administratively up and carries a link.
 pub(super) fn trunk_hosts<'a>(
@@ -98,6 +98,9 @@ impl Survey<'_> {
         } else if verdict.is_some_and(|verdict| verdict.state == VlanState::Duplicated) {
             let message = "several gateways forward the VLAN; see `sluice status`";
             (Reason::Duplicated, message.to_owned())
+        } else if verdict.is_some_and(|verdict| verdict.far_side == FarSide::Lost) {
+            let what = format!("no tunnel carries bridges/{bridge} any more");
+            (Reason::NoTunnel, format!("{what}; add it to a tunnel's `bridges` or `vnis`"))
         } else {
             return None;
         };

@@ -286,3 +286,17 @@ fn every_host_of_an_mlag_that_accepts_frames_must_deliver_them() {
     assert_eq!(state(|b| b.view.peers_down = [name("c")].into()), "NO_TUNNEL a 7");
     assert_eq!(state(|b| b.view.interfaces[0].link = Link::Down), "ready a 7");
 }
+
+#[test]
+fn link_that_has_lost_its_last_vtep_is_not_ready() {
+    let lost = crate::coverage::VlanVerdict {
+        gateway: name("gw"),
+        vids: VlanSet::all(),
+        state: crate::coverage::VlanState::Down,
+        far_side: crate::coverage::FarSide::Lost,
+        legs: Vec::new(),
+        risk: None,
+    };
+    let coverage = Coverage { verdicts: vec![lost], ..Coverage::default() };
+    assert_eq!(surveyed(&SITE.replace(VM, ""), |_, _| (), |_| (), &coverage), "NO_TUNNEL");
+}

@@ -216,7 +216,9 @@ pub fn drain_obstacle(wire: &Pseudowire<'_>, legs: &[&Leg]) -> Option<String> {
         return Some("the pseudowire is not cut yet; see `sluice status --all-hosts`".to_owned());
     }
     let is_needed = near.iter().any(|leg| leg.passes() || leg.is_available());
-    let is_open = far.iter().any(|leg| matches!(leg.state, LegState::Passing | LegState::NoTunnel));
+    let is_open = far.iter().any(|leg| {
+        matches!(leg.state, LegState::Passing | LegState::StaleVni | LegState::NoTunnel)
+    });
     let trunk = &wire.remote.name;
     (is_needed && !is_open).then(|| {
         format!("trunks/{trunk} is not seen to pass frames; see `sluice status --all-hosts`")

@@ -80,7 +80,7 @@ impl Case {
             state: VlanState::Down,
             far_side: failover::coverage::FarSide::Inside,
             legs: hosts.iter().chain(trunks_down).map(leg).collect(),
-            risks: Vec::new(),
+            risk: None,
         });
         self
     }

@@ -66,10 +66,36 @@ fn single_failure_gives_the_step_for_its_cause() {
     for (scene, expected) in [
         (missing, "Allow the VLANs on the switch port of tb."),
         (Scene::new(PAIR).without("b"), "Start b, or repair its network."),
+        (Scene::new(PAIR).without("w"), "Start w, or repair its network."),
         (Scene::new(PAIR).drain_b(), "Run `sluice undrain b` when its maintenance is over."),
     ] {
         let mut conditions = coverage(&scene).conditions().into_iter();
         let found = conditions.find(|one| one.reason == Reason::SingleFailure);
         assert_eq!(found.unwrap().remedy.unwrap(), expected);
     }
+}
+
+#[test]
+fn vlan_whose_vtep_sends_the_former_vni_does_not_pass() {
+    let scene = Scene::new(&with_vtep("vnis: all")).trunk("ta", LegState::StaleVni, &[10]);
+
+    scene.says("1 of 2 VLANs pass; 10 may be down: a VTEP still sends the former VNI");
+}
+
+#[test]
+fn vlan_for_which_the_controller_names_no_vtep_leads_nowhere() {
+    let site = with_vtep("vnis: 99").replace("kind: vxlan", "kind: vxlan, controlPlane: evpn");
+    let scene = Scene::new(&site).without_vteps(&[20]);
+
+    scene.says("1 of 2 VLANs pass; 1 leads nowhere; redundant; assumed from link state");
+}
+
+#[test]
+fn waiting_vlans_name_the_host_to_start() {
+    let scene = Scene::new(PAIR).without("b");
+    let mut conditions = coverage(&scene).conditions().into_iter();
+    let found = conditions.find(|one| one.reason == Reason::VlansWaiting);
+
+    let expected = "Start b, or repair its network. If it is off and stays off, run `sluice cluster forward-alone` on the surviving gateway.";
+    assert_eq!(found.unwrap().remedy.unwrap(), expected);
 }

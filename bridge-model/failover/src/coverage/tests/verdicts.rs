@@ -97,7 +97,7 @@ impl Scene {
     }
 
     fn forwards(mut self, host: &str, vids: &[u16]) -> Self {
-        let report = TrunkReport { forwarded: set(vids), states: BTreeMap::new() };
+        let report = TrunkReport { forwarded: set(vids), ..TrunkReport::default() };
         let trunks = self.state.topology.trunks.keys().map(|it| (it.clone(), report.clone()));
         self.reports.entry(name(host)).or_default().trunks = Some(trunks.collect());
         self.sees(host, host, Some(vids))
@@ -111,6 +111,13 @@ impl Scene {
     pub(super) fn trunk(mut self, trunk: &str, state: LegState, vids: &[u16]) -> Self {
         for trunks in self.reports.values_mut().filter_map(|report| report.trunks.as_mut()) {
             trunks.get_mut(trunk).unwrap().states.insert(state, set(vids));
+        }
+        self
+    }
+
+    pub(super) fn without_vteps(mut self, vids: &[u16]) -> Self {
+        for trunks in self.reports.values_mut().filter_map(|report| report.trunks.as_mut()) {
+            trunks.values_mut().for_each(|report| report.without_vteps = set(vids));
         }
         self
     }
@@ -316,7 +323,7 @@ fn drained_resigned_or_dead_host_is_no_backup() {
     let dead = alone("b does not answer");
     let on_a = || pair().forwards("a", &[10, 20]).forwards("b", &[]);
     on_a().drain_b().risks(&alone("b is drained"));
-    on_a().without("b").risks(&format!("{dead}, or if a or w fails: 2 of 3 arbiters answer"));
+    on_a().without("b").risks(&dead);
     on_a().without("b").assign(DfPair::alone(NodeId(1))).risks(&dead);
     let mut resigned = on_a();
     resigned.heartbeats.view.get_mut(&NodeId(2)).unwrap().unusable.insert(0);
