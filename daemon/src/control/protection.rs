@@ -48,7 +48,8 @@ impl PortProtection {
     /// loops between its own ports.
     pub fn new(shared: Arc<Shared>, run: u64, secret: [u8; 32], watched: Vec<ProbedPort>) -> Self {
         let mut loops = LoopDetector::new(&shared.host.name, run);
-        loops.set_credentials(ClusterId::default(), ClusterKey::new(secret));
+        // Of two sites in one loop, that with the greater ID blocks, so standalone hosts need distinct ones too.
+        loops.set_credentials(ClusterId(u128::from(run).to_be_bytes()), ClusterKey::new(secret));
         loops.configure(Duration::ZERO, watched);
         let (guards, inconsistencies) = (Guards::default(), Inconsistencies::default());
         let pinned = PinnedMacs::default();
@@ -89,7 +90,9 @@ impl PortProtection {
     fn conditions(&self, now: Duration, site: &SiteView) -> Vec<Condition> {
         let topology = &site.topology;
         let mut all: BTreeMap<(Reason, String), Vec<String>> = BTreeMap::new();
+        let mut loop_remedies = BTreeMap::new();
         for (port, block) in self.loops.blocks() {
+            loop_remedies.entry(object(topology, port)).or_insert_with(|| loop_remedy(site, block));
             let what = match block.origin.vid {
                 Some(vid) => format!("VLAN {vid} is blocked"),
                 None => "the port is blocked".to_owned(),
@@ -125,7 +128,8 @@ impl PortProtection {
             if more > 0 {
                 _ = write!(message, "; and {more} more VLANs");
             }
-            Condition::new(reason, object, message)
+            let remedy = loop_remedies.get(&object).filter(|_| reason == Reason::LoopCut).cloned();
+            Condition { remedy, ..Condition::new(reason, object, message) }
         });
         conditions.collect()
     }
@@ -255,6 +259,26 @@ fn loop_path(site: &SiteView, block: &Block) -> String {
         Some(peer) => format!("sent here came back from the VTEP {} ({})", peer.name, peer.remote),
         None => "sent here came back from a VTEP that is now removed".to_owned(),
     }
+}
+
+fn loop_remedy(site: &SiteView, block: &Block) -> String {
+    let mut vteps = site.tables.underlay.peers.iter().filter(|peer| !peer.is_host);
+    let step = match (block.via, vteps.find(|peer| Some(NameHash::of(&peer.name)) == block.via)) {
+        (_, Some(vtep)) => {
+            format!("Take the VLAN from {}, which is a second gateway for it.", vtep.name)
+        }
+        (Some(_), None) => {
+            "Take the VLAN from the second gateway that joins it to the same VNI.".to_owned()
+        }
+        (None, _) if block.other_end == block.origin => {
+            "Remove the loop behind this port.".to_owned()
+        }
+        (None, _) => format!(
+            "Remove the cable, bridge or switch VLAN that joins this port to {}.",
+            block.other_end.describe(&site.topology)
+        ),
+    };
+    format!("{step} The block then expires by itself.")
 }
 
 fn object(topology: &Topology, port: &Name) -> String {

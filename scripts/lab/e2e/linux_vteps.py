@@ -1,4 +1,4 @@
-"""Two Linux VTEPs that `sluice fabric linux` sets up: imported VLANs, a slip in a VNI, and an old gateway left on."""
+"""Two Linux VTEPs that `sluice fabric linux` sets up: imported VLANs, a slip in a VNI, and a loop through a second site."""
 
 import contextlib
 import functools
@@ -22,6 +22,16 @@ tunnels:
 - {name: hv-1, zone: dc, remote: 192.0.2.11, vnis: all}
 - {name: hv-2, zone: dc, remote: 192.0.2.12, vnis: 10300-10301}
 """
+_SECOND_SITE = """\
+hosts: [{name: gw-x, vtep: 192.0.2.21, underlay: [{interface: up0, addresses: 192.0.2.21/24}]}]
+tunnelZones: [{name: dc, kind: vxlan, hosts: [gw-x]}]
+bridges: [{name: web, vni: 10300}]
+accessPorts: [{name: lan, bridge: web, host: gw-x, interface: eth1}]
+tunnels:
+- {name: first-site, zone: dc, remote: 192.0.2.1, vnis: all}
+- {name: hv-2, zone: dc, remote: 192.0.2.12, vnis: all}
+"""
+_INTERFACES = {"eth1": {"kind": "af_packet"}, "up0": {"kind": "af_packet", "mtu": 1600}}
 
 
 class Scene:
@@ -35,7 +45,7 @@ class Scene:
         self.cable("ends", "server", "lan")
         for name in ("gw", *_VTEPS):
             self.cable(name, "up0", "fabric", 1600)
-        self.gateway = Gateway(lab, self.spaces["gw"], {"eth1": {"kind": "af_packet"}, "up0": {"kind": "af_packet", "mtu": 1600}})
+        self.gateway = Gateway(lab, self.spaces["gw"], _INTERFACES)
         self.gateway.start(_SITE)
         self.gateway.cli("create", "vlans", "300-349", "vni={vid+10000}")
         for name, address in _VTEPS.items():
@@ -81,6 +91,7 @@ class Scene:
             self.copies("hv-1-301", "hv-2-301")
             return self.status()
         self.report.eventually("a VTEP that sends the former VNI is a finding", after_a_frame, contains("still sends VNI 10301"))
+        self.report.eventually("and its VLAN does not pass", self.status, contains("49 of 50 VLANs pass; 301 may be down"))
         self.gateway.cli("undo")
         self.gateway.cli("set", "tunnels/hv-1", "vnis-=10349")
         self.report.eventually("a VLAN that has lost its last VTEP is down", self.status,
@@ -88,11 +99,17 @@ class Scene:
         self.gateway.cli("set", "tunnels/hv-1", "bridges+=vlan349")
         self.report.eventually("and passes once a tunnel names it", self.status, contains("50 of 50 VLANs pass"))
 
-    def old_gateway(self) -> None:
-        self.cable("hv-1", "eth1", "lan")
-        self.shell("hv-1", "ip link set eth1 master br10300")
-        self.report.eventually("a second gateway in the VLAN is a loop, whose cut names the VTEP", self.status,
-                               contains("VLAN 300 is blocked: a loop probe sent here came back from the VTEP hv-1"))
+    def second_site(self) -> None:
+        """Its access port sends no claims, and it consumes the first site's probes. The clusters' IDs decide which one blocks."""
+        self.spaces["gw-x"] = self.lab.namespace("gw-x")
+        self.cable("gw-x", "eth1", "lan")
+        self.cable("gw-x", "up0", "fabric", 1600)
+        second = Gateway(self.lab, self.spaces["gw-x"], _INTERFACES, "gw-x")
+        second.start(_SECOND_SITE)
+        self.gateway.apply("tunnels: [{name: second-site, zone: dc, remote: 192.0.2.21, vnis: 10300}]")
+        self.report.eventually("a second site in the VLAN and the VNI is a loop, which one of the two cuts",
+                               lambda: [one.said("status").count("-site (192.0.2.") for one in (self.gateway, second)],
+                               lambda cuts: sorted(cuts) == [0, 1], explain=lambda: (self.status(), second.said("status")))
         copies = self.copies("server", "hv-2-300", seconds=PATIENCE)
         self.report.check("a broadcast then arrives once", copies == 1, copies)
         self.report.eventually("the other VLANs go on", lambda: self.copies("server", "hv-2-301", (Tag(_OTHER_VID),)))
@@ -104,5 +121,5 @@ def run(report: Report) -> None:
         scene = Scene(report, lab)
         scene.reach()
         scene.slips()
-        scene.old_gateway()
+        scene.second_site()
         report.eventually("every frame is accounted for", scene.gateway.accounting, is_balanced)
