@@ -242,3 +242,16 @@ fn ineffective_keys_get_one_hint_per_object() {
     assert_eq!(hinted("static", false), both);
     assert!(hinted("active", true).is_empty());
 }
+
+#[test]
+fn dead_ends_share_one_line() {
+    let site = "gatewayBridges: [{name: gw}]\nvlans: [{vid: 1-7}]";
+    let lines = Lint::of(&crate::site::parse("site", site).unwrap())
+        .warnings
+        .fold(&Findings::default(), []);
+    let of_bridges: Vec<_> =
+        lines.iter().filter(|line| line.object.starts_with("bridges")).collect();
+    let expected =
+        "vlan1, vlan2, vlan3, vlan4, vlan5 and 2 more have only one port, VLAN link or tunnel";
+    assert_eq!((of_bridges.len(), of_bridges[0].message.as_str()), (1, expected));
+}
