@@ -25,7 +25,7 @@ _PACKAGES = ("systemd-sysv", "udev", "kmod", "iproute2", "ethtool", "busybox-sta
 _BOOT_MODULES = ("virtio_pci", "virtio_blk", "virtio_console", "crc32c_generic", "ext4")
 # Only these, because udev would load dozens of others for the emulated chipset.
 _MODULES = ("vfio-pci", "vfio_iommu_type1", "uio_pci_generic", "virtio_net", "e1000", "e1000e", "igb", "vmxnet3",
-            "bonding", "bridge", "8021q", "veth", "tun", "autofs4")
+            "bonding", "bridge", "8021q", "veth", "tun", "vrf", "vxlan", "autofs4")
 _MASKED_UNITS = ("getty.target", "serial-getty@ttyS0.service", "timers.target", "systemd-logind.service",
                  "systemd-random-seed.service", "systemd-journal-catalog-update.service", "ldconfig.service",
                  "sys-kernel-debug.mount", "sys-kernel-tracing.mount", "dev-mqueue.mount",
@@ -70,10 +70,18 @@ class Image:
         """Has what the packages depend on and nothing that they only recommend, so a missing dependency shows."""
         wanted = sorted({*_PACKAGES, *_dependencies(packages)})
         suite = _suite(wanted)
+        return cls._cached(f"image-{suite}", suite, wanted)
+
+    @classmethod
+    def with_frr(cls) -> "Image":
+        """For a hypervisor: Debian 13, whose FRR supports one VXLAN device for all VNIs."""
+        return cls._cached("image-frr", "trixie", sorted({*_PACKAGES, "frr", "passwd"}))
+
+    @classmethod
+    def _cached(cls, name: str, suite: str, wanted: Sequence[str]) -> "Image":
         tools, kernel = Tools.fetch(), Kernel.fetch(suite)
         recipe = (wanted, kernel.release, _BOOT_MODULES, _MODULES, _MASKED_UNITS, _BARE_INIT, _INITRD_INIT, _FILES)
-        built = cached(f"image-{suite}", recipe, lambda folder: _build(cls(tools, suite, folder), kernel, wanted))
-        return cls(tools, suite, built)
+        return cls(tools, suite, cached(name, recipe, lambda folder: _build(cls(tools, suite, folder), kernel, wanted)))
 
     @property
     def kernel(self) -> Path:

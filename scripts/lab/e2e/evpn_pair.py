@@ -20,8 +20,8 @@ from .pair import GATEWAYS, VNI
 from .redundancy_mlag import Bond
 
 [_TAP], [_SITE] = guide_blocks("evpn.md", "toml"), guide_blocks("evpn.md", "yaml")
-_LEAF, _HYPERVISOR = guide_blocks("evpn.md", "frr")
-PRINT, _DEVICES, CHECK, _SHARE = guide_blocks("evpn.md", "sh")
+_LEAF, _HYPERVISOR, ROUTE_TARGETS = guide_blocks("evpn.md", "frr")
+PRINT, _DEVICES, CHECK, _SHARE, PRINT_FOR_PROXMOX = guide_blocks("evpn.md", "sh")
 ANYCAST = "10.255.100.1"
 # A tunnel that is declared down for want of a CPU is not what is tested here.
 _PATIENT_BFD = {"interval": "1s", "multiplier": 5}
