@@ -12,6 +12,7 @@ from ..port_filters import DROP_ALL, FROM_TRUNK, TO_TRUNK, drop_vlan, dropping
 from .pair import COMPUTE, GATEWAYS, WITNESS
 from .rack import HOLD_SECONDS, PATIENCE, ROLES, VIDS, sibling
 from .two_switches import DIRECT, EAST, SWITCHES, WEST, Rstp
+from .vtep_rack import TENANT
 
 Kind = collections.namedtuple("Kind", "inject weight topologies needs_xdp")
 KINDS = {}
@@ -238,6 +239,41 @@ def missing_vlan(chaos):
         chaos.expect_true_status("no-backup")
 
 
+# The external VTEP.
+
+@fault(1, _ONE_SWITCH)
+def vtep_reboot(chaos):
+    """Without BFD, no verdict can know of it. At times the forwarder changes meanwhile, which the VTEP misses."""
+    rack = chaos.rack
+    name = rack.forwarders()[TENANT]
+    chaos.note("the VTEP is off")
+    rack.fabric.set_link(rack.vtep.leg.name, up=False)
+    chaos.expect_traffic_except({way for way in rack.streams.ways if TENANT in way.split()})
+    if chaos.chance(0.5):
+        chaos.note(f"{name} is drained and returns")
+        rack.change(sibling(name), "drain", name)
+        rack.change(sibling(name), "undrain", name)
+    rack.vtep.run_script()
+    rack.fabric.set_link(rack.vtep.leg.name, up=True)
+
+
+@fault(1, _ONE_SWITCH)
+def vtep_forgets(chaos):
+    chaos.note("the VTEP runs its script again, and floods until it has learned")
+    chaos.rack.vtep.run_script()
+
+
+@fault(2, _ONE_SWITCH)
+def vtep_slip(chaos):
+    rack, through = chaos.rack, chaos.draw.choice(GATEWAYS)
+    subject, slip, repair = chaos.draw.choice(((f"bridges/{TENANT}", "vni=77", f"vni={rack.vnis[TENANT]}"),
+                                               (f"tunnels/{rack.vtep.leg.name}", f"bridges-={TENANT}", f"bridges+={TENANT}")))
+    chaos.note(f"{subject} gets {slip}")
+    rack.change(through, "set", subject, slip)
+    chaos.expect_traffic_or_alarm()
+    rack.change(through, "set", subject, repair)
+
+
 # Spanning tree.
 
 @fault(3, _TREES)
@@ -460,7 +496,7 @@ def new_cluster(chaos):
 def vni_reuse(chaos):
     rack, name = chaos.rack, chaos.draw.choice((COMPUTE, chaos.forwarder()))
     through = _other_gateway(name)
-    one, other = tenants = chaos.draw.sample(list(VIDS), 2)
+    one, other = tenants = chaos.draw.sample([one for one in VIDS if one not in rack.ON_VTEP], 2)
     chaos.note(f"{name} loses management")
     with chaos.writer.paused:
         heal = rack.cut(name)

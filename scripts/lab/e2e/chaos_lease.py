@@ -2,10 +2,10 @@
 
 from ..parts import Part, Tier
 from . import chaos
-from .rack import Rack
+from .vtep_rack import VtepRack
 
 PART = Part(command="soak chaos", tier=Tier.CI)
 
 
 def run(report):
-    chaos.run(report, "lease", {"a Linux bridge": Rack})
+    chaos.run(report, "lease", {"a Linux bridge": VtepRack})

@@ -2,10 +2,10 @@
 
 from ..parts import Part, Tier
 from . import chaos
-from .rack import MlagRack
+from .vtep_rack import MlagVtepRack
 
 PART = Part(command="soak chaos", tier=Tier.CI)
 
 
 def run(report):
-    chaos.run(report, "mlag", {"Open vSwitch": MlagRack})
+    chaos.run(report, "mlag", {"Open vSwitch": MlagVtepRack})

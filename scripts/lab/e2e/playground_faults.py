@@ -14,7 +14,9 @@ STATUS = "sluice status --all-hosts"
 EVIDENCE = {"silent-trunk": (STATUS, "== GATEWAY ==.*TRUNK_SILENT"),
             "missing-vlan": (STATUS, r"== [^=]*GATEWAY[^=]* ==.*VLAN_MISSING"),
             "silent-uplink": ("sluice tunnels --all-hosts", r"cn-1 +GATEWAY [^\n]* down"),
-            "small-mtu": (STATUS, r"== [^=]*cn-1[^=]* ==.*way\s+to\s+GATEWAY;")}
+            "small-mtu": (STATUS, r"== [^=]*cn-1[^=]* ==.*way\s+to\s+GATEWAY;"),
+            "second-gateway": (STATUS, r"VTEP\s+GATEWAY.*LOOP_CUT"),
+            "wrong-vni": ("sluice drops vni_unknown", r"10\.255\.0\.11.*50500")}
 
 
 def run(report: Report) -> None:
@@ -24,7 +26,7 @@ def run(report: Report) -> None:
         play.wait_prompt()
         for kind in KINDS:
             play.run(f"fault {kind}")
-            gateway = re.search("gw-[ab]", play.run("reveal"))[0]
+            gateway = re.search("gw-[ab]|hv-1", play.run("reveal"))[0]
             line, pattern = EVIDENCE[kind]
             play.check_shows(report, f"{kind} shows at {gateway}", line, pattern.replace("GATEWAY", gateway))
             play.run("repair")

@@ -45,6 +45,7 @@ class Rack(Pair):
 
     TIMERS = {"heartbeatInterval": "100ms", "multiplier": 5}  # noqa: RUF012
     PER_SECOND = 40
+    ON_VTEP = ()  # the tenants whose VM is behind a Linux VTEP instead
 
     def __init__(self, report):
         self.disks = {}
@@ -61,7 +62,7 @@ class Rack(Pair):
         self.fabric.attach(name, number, space, capture=False)
         address = self.management.attach(name, number, space)
         cables = ({trunk: (switch, name) for trunk, switch in self.trunks(name).items()} if name in GATEWAYS
-                  else {vm: (self.stations, vm) for vm in VIDS})
+                  else {vm: (self.stations, vm) for vm in VIDS if vm not in self.ON_VTEP})
         interfaces = {"up0": {"kind": "af_packet", "mtu": FABRIC_MTU}}
         for interface, far_end in cables.items():
             self.lab.veth((space, interface), far_end)
@@ -81,7 +82,8 @@ class Rack(Pair):
 
     def tenants(self, *names):
         return {"bridges": [{"name": name, "vni": self.vnis[name]} for name in names],
-                "accessPorts": [{"name": name, "bridge": name, "host": COMPUTE, "interface": name} for name in names],
+                "accessPorts": [{"name": name, "bridge": name, "host": COMPUTE, "interface": name}
+                                for name in names if name not in self.ON_VTEP],
                 "vlanLinks": [{"gatewayBridge": "gw", "vid": VIDS[name], "bridge": name} for name in names]}
 
     def document(self):

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from ..netns import LabError, run
 from ..switch import Trunk
-from .site import ALL_VLANS, BRIDGES, GATEWAYS, TRUNK, UNDERLAY_MTU, UPLINK, Site
+from .site import ALL_VLANS, BRIDGES, GATEWAYS, TRUNK, UNDERLAY_MTU, UPLINK, VTEP, VTEP_VID, VTEP_VNI, Site
 
 
 @dataclass(frozen=True)
@@ -68,5 +68,22 @@ def _silence_uplink(site: Site) -> Fault:
                  "Sluice notices within half a minute. VLANs move back only with `sluice rebalance`.")
 
 
+def _add_gateway(site: Site) -> Fault:
+    site.vtep.shell(f"ip link set {TRUNK} master br{VTEP_VNI}")
+    return Fault(f"{VTEP} bridges its spare cable {TRUNK} into VLAN {VTEP_VID}, like an old gateway that was left on.",
+                 f"`sluice status --all-hosts` reports LOOP_CUT, and names {VTEP}.",
+                 lambda: site.vtep.shell(f"ip link set {TRUNK} nomaster"))
+
+
+def _mistype_vni(site: Site) -> Fault:
+    device, wrong, gateways = f"vx{VTEP_VNI}", VTEP_VNI * 10, [site.fabric.legs[name].v4 for name in GATEWAYS]
+    site.vtep.shell("\n".join([
+        f"ip link delete {device}", f"ip link add {device} up master br{VTEP_VNI} type vxlan id {wrong} dstport 4789",
+        *(f"bridge fdb append 00:00:00:00:00:00 dev {device} dst {address}" for address in gateways)]))
+    return Fault(f"{VTEP} uses VNI {wrong} for VLAN {VTEP_VID}, in place of {VTEP_VNI}.",
+                 "`sluice drops vni_unknown` shows its address and the VNI.", site.vtep.run_script, "The pings return at once.")
+
+
 KINDS: dict[str, Callable[[Site], Fault]] = {
-    "silent-trunk": _silence_trunk, "missing-vlan": _remove_vlan, "silent-uplink": _silence_uplink, "small-mtu": _lower_mtu}
+    "silent-trunk": _silence_trunk, "missing-vlan": _remove_vlan, "silent-uplink": _silence_uplink, "small-mtu": _lower_mtu,
+    "second-gateway": _add_gateway, "wrong-vni": _mistype_vni}

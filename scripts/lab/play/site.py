@@ -10,6 +10,7 @@ from typing import cast
 
 from ..fabric import Fabric, Station
 from ..gateway import Gateway
+from ..linux_vtep import LinuxVtep
 from ..management import DEVICE as MANAGEMENT
 from ..management import Management
 from ..netns import PATIENCE, Lab, LabError, inside, run, wait_until, write_sysctl
@@ -20,6 +21,9 @@ from .cables import Cable, SwitchCable, VethCable
 GATEWAYS = ("gw-a", "gw-b")
 COMPUTE, WITNESS = "cn-1", "w-1"
 BRIDGES = {10: "web", 20: "app", 30: "db", 40: "cache", 50: "backup", 60: "test"}
+# The Linux VTEP, and the VLAN whose guest it has.
+VTEP, VTEP_VID = "hv-1", 50
+VTEP_VNI = 5000 + VTEP_VID
 TRUNK, UPLINK = "eth1", "up0"
 UNDERLAY_MTU = 1600
 # The switch also carries the VLANs that the user creates.
@@ -38,9 +42,10 @@ PICTURE = """\
         | eth1              | eth1      802.1Q trunks t-a and t-b
       gw-a . . . w-1 . . . gw-b         two gateways and their witness
         | up0               | up0
-  ======+==== underlay =+===+=====      VXLAN
-                        | up0
-   vm10  vm20 ... vm60 cn-1             10.0.VLAN.2, guests of a compute host"""
+  ======+=+== underlay =====+=+===      VXLAN
+          | up0               | up0
+        cn-1                hv-1        a compute host, and a Linux VTEP
+  vm10 ... vm40, vm60       vm50        10.0.VLAN.2, their guests"""
 
 
 class Site:
@@ -58,9 +63,11 @@ class Site:
         self.hosts = {name: self._add_host(name, number) for number, name in enumerate((*GATEWAYS, COMPUTE), start=1)}
         self.witness = Witness(lab, self.management, WITNESS, 9)
         self.cables[WITNESS] = {MANAGEMENT: VethCable(self.management.space, WITNESS)}
+        self.vtep = self._add_vtep()
         self.stations = {station.name: station for add in (self._add_server, self._add_guest) for station in map(add, BRIDGES)}
         self.namespaces: dict[str, str] = {name: host.namespace for name, host in self.hosts.items()}
-        self.namespaces |= {WITNESS: self.witness.space} | {name: one.namespace for name, one in self.stations.items()}
+        self.namespaces |= {WITNESS: self.witness.space, VTEP: self.vtep.leg.namespace}
+        self.namespaces |= {name: one.namespace for name, one in self.stations.items()}
         self.sockets: dict[str, str] = {name: host.socket for name, host in self.hosts.items()} | {WITNESS: self.witness.socket}
 
     def _add_host(self, name: str, number: int) -> Gateway:
@@ -75,13 +82,20 @@ class Site:
             cables[TRUNK] = self.trunks[name] = SwitchCable(self._switch, port)
             interfaces[TRUNK] = {"kind": "af_packet"}
         else:
-            interfaces |= {f"vm{vid}": {"kind": "af_packet"} for vid in BRIDGES}
+            interfaces |= {f"vm{vid}": {"kind": "af_packet"} for vid in BRIDGES if vid != VTEP_VID}
         cables[UPLINK] = VethCable(f"{namespace}-switch", "host")
         cables[MANAGEMENT] = VethCable(self.management.space, name)
         host = Gateway(self.lab, namespace, interfaces, name, number - 1, address)
         host.serves_api = name in GATEWAYS
         host.rewrite_node_file()
         return host
+
+    def _add_vtep(self) -> LinuxVtep:
+        leg = self.fabric.kernel_host(VTEP, 11, UPLINK, capture=False)
+        self.cables[VTEP] = {UPLINK: VethCable(self.fabric.space, VTEP)}
+        # A spare cable, for the fault `second-gateway`.
+        self._switch.add_port(VTEP, Access(VTEP_VID), leg.namespace, TRUNK)
+        return LinuxVtep(self.lab, leg)
 
     def _add_server(self, vid: int) -> Station:
         name = f"server{vid}"
@@ -93,7 +107,8 @@ class Site:
     def _add_guest(self, vid: int) -> Station:
         name = f"vm{vid}"
         namespace = self.lab.namespace(name)
-        self.lab.veth((self.hosts[COMPUTE].namespace, name), (namespace, "eth0"))
+        hypervisor = self.vtep.leg.namespace if vid == VTEP_VID else self.hosts[COMPUTE].namespace
+        self.lab.veth((hypervisor, name), (namespace, "eth0"))
         run("ip", "-n", namespace, "link", "set", "eth0", "address", f"52:54:00:00:{vid}:02")
         with inside(namespace):
             write_sysctl("net/ipv6/conf/eth0/keep_addr_on_down", 1)
@@ -101,23 +116,25 @@ class Site:
         return Station(self.lab, name, 2, namespace, network=vid, capture=False)
 
     def _document(self) -> str:
-        legs = self.fabric.legs
+        legs = {name: self.fabric.legs[name] for name in self.hosts}
         return json.dumps({
             "hosts": [{"name": name, "vtep": leg.v4, "underlay": [{"interface": UPLINK, "addresses": [f"{leg.v4}/24"]}]}
                       for name, leg in legs.items()],
             "tunnelZones": [{"name": "dc", "kind": "vxlan", "hosts": list(legs), "bfd": _BFD}],
+            "tunnels": [self.vtep.tunnel("dc", bridges=[BRIDGES[VTEP_VID]])],
             "bridges": [{"name": bridge, "vni": 5000 + vid} for vid, bridge in BRIDGES.items()],
             "gatewayBridges": [{"name": "gw", "mode": "lease", "trunkProbes": True}],
             "trunks": [{"name": name.replace("gw", "t"), "gatewayBridge": "gw", "host": name, "interface": TRUNK}
                        for name in GATEWAYS],
             "vlanLinks": [{"gatewayBridge": "gw", "vid": vid, "bridge": bridge} for vid, bridge in BRIDGES.items()],
             "accessPorts": [{"name": f"vm{vid}", "bridge": bridge, "host": COMPUTE, "interface": f"vm{vid}"}
-                            for vid, bridge in BRIDGES.items()]})
+                            for vid, bridge in BRIDGES.items() if vid != VTEP_VID]})
 
     def start(self) -> None:
         """Returns when every server reaches its guest, and either gateway could take over."""
         self._form_cluster()
         self.hosts[GATEWAYS[0]].apply(self._document())
+        self.vtep.set_up(self.hosts[GATEWAYS[0]], {f"vm{VTEP_VID}": VTEP_VNI})
         threading.Thread(target=self._send_lldp, daemon=True).start()
         for vid in BRIDGES:
             self._start_traffic(vid)
@@ -145,8 +162,12 @@ class Site:
     def _start_traffic(self, vid: int) -> None:
         """Pings, and the broadcasts that every real VLAN has. Trunk probes need those to tell which trunk is at fault."""
         server, guest = self.stations[f"server{vid}"], self.stations[f"vm{vid}"]
-        for options in (("-i", 0.5, guest.v4), ("-i", 2, "-b", f"10.0.{vid}.255")):
-            self.lab.spawn(server.namespace, "ping", "-n", "-q", *options, stdin=subprocess.DEVNULL,
+        pings = [(server, ("-i", 0.5, guest.v4)), (server, ("-i", 2, "-b", f"10.0.{vid}.255"))]
+        if vid == VTEP_VID:
+            # A VTEP's mistake shows only in what it sends.
+            pings.append((guest, ("-i", 2, server.v4)))
+        for source, options in pings:
+            self.lab.spawn(source.namespace, "ping", "-n", "-q", *options, stdin=subprocess.DEVNULL,
                            stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
     def _send_lldp(self) -> None:
