@@ -511,6 +511,6 @@ fn tutorial_examples_merge_into_a_valid_site() {
     };
 
     assert_eq!(hosts_trunks_links("README.md"), (1, 1, 1));
-    assert_eq!(hosts_trunks_links("docs/first-site.md"), (2, 2, 2));
+    assert_eq!(hosts_trunks_links("docs/first-site.md"), (2, 2, 50));
     assert_eq!(hosts_trunks_links("docs/setup/tunnels.md"), (2, 1, 1));
 }
