@@ -50,7 +50,7 @@ def _lower_mtu(site: Site) -> Fault:
 
     def repair() -> None:
         run(*link, "mtu", UNDERLAY_MTU)
-        for host, peer in itertools.permutations(site.hosts, 2):
+        for host, peer in (*itertools.permutations(site.hosts, 2), (gateway, VTEP)):
             if gateway in (host, peer):
                 site.hosts[host].cli("ping", peer, "--count", "1", check=False)
     return Fault(f"The underlay has an MTU of 1500 on the way to {gateway}, so full-size packets do not fit into VXLAN.",

@@ -9,6 +9,7 @@ use bridge_model::replicated::ApiRole;
 use bridge_model::topology::{Topology, VlanSet};
 use bridge_model::types::{Name, VlanId};
 use cluster::security::Caller;
+use fwd::DropSample;
 use fwd::counters::{Owner, PortSlot};
 use proto::failure::Failure;
 use proto::{field, v1};
@@ -17,6 +18,7 @@ use wire::ethernet::{HEADER_LEN, Header};
 use super::counters::since_clear;
 use super::ports::vid_counts;
 use super::timestamp;
+use crate::state::tunnel_packet::Outer;
 use crate::state::{Observed, Shared, SiteView};
 use crate::status::owner_text;
 
@@ -43,6 +45,14 @@ pub(super) fn hide_payloads(response: &mut v1::ListDropsResponse, caller: Option
     }
 }
 
+fn summary(sample: &DropSample) -> String {
+    let text = wire::text::describe(&sample.head);
+    match Outer::of_sample(sample).filter(|_| sample.reason == DropReason::VniUnknown) {
+        Some(outer) => format!("{text} VNI {}", outer.vni),
+        None => text,
+    }
+}
+
 /// Builds the `ListDrops` entry for one counter slot and drop reason, without the counts.
 fn drop_line(
     shared: &Shared,
@@ -53,7 +63,7 @@ fn drop_line(
         octets: sample.head.to_vec().into(),
         frame_length: sample.len,
         time: Some(timestamp(shared.clock.wall_at(*moment))),
-        summary: wire::text::describe(&sample.head),
+        summary: summary(sample),
         interface: shared
             .interfaces
             .all()
