@@ -230,7 +230,7 @@ fn missing_vni_remedy_points_to_ovn_in_an_ovsdb_zone() {
     };
 
     assert!(remedy("ovsdb").unwrap().contains("in OVN"));
-    assert_eq!(remedy("evpn"), None);
+    assert_eq!(remedy("evpn").unwrap(), "Set `vni` on the bridge.");
 }
 
 #[test]

@@ -246,9 +246,7 @@ fn ineffective_keys_get_one_hint_per_object() {
 #[test]
 fn dead_ends_share_one_line() {
     let site = "gatewayBridges: [{name: gw}]\nvlans: [{vid: 1-7}]";
-    let lines = Lint::of(&crate::site::parse("site", site).unwrap())
-        .warnings
-        .fold(&Findings::default(), []);
+    let lines = Lint::of(&parse("site", site).unwrap()).warnings.fold(&Findings::default(), []);
     let of_bridges: Vec<_> =
         lines.iter().filter(|line| line.object.starts_with("bridges")).collect();
     let expected =
