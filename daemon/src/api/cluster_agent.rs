@@ -200,7 +200,7 @@ impl Agent {
         self.resign_if_unfit(state);
         // After a crash the store does not know that its last entries are committed. Until a leader confirms them, keep
         // running the site file, which is a copy of the last committed revision.
-        if state.revision < self.shared.site().revision && !self.is_up_to_date() {
+        if state.revision < self.shared.site().revision && !self.is_newest(state).await {
             self.retry_in = Some(0);
             // A single host confirms them itself, so its API need not start with an outdated site and history.
             return state.members.iter().count() > 1;
@@ -223,10 +223,13 @@ impl Agent {
         true
     }
 
-    /// Whether every entry of the local log is committed and applied.
-    fn is_up_to_date(&self) -> bool {
+    /// Whether `state` has the revision of the whole local log, and that log is committed.
+    async fn is_newest(&self, state: &Replicated) -> bool {
         let status = self.cluster.status();
-        status.leader.is_some() && status.applied_index >= status.last_index
+        // The followed copy of the state trails the Raft node's.
+        status.leader.is_some()
+            && status.applied_index >= status.last_index
+            && !self.cluster.read().await.is_ok_and(|newest| newest.revision > state.revision)
     }
 
     /// Counts down one tick. Returns true when the newest revision is due for a retry.
