@@ -8,7 +8,7 @@ import time
 from .. import numbered
 from ..capture import Port
 from ..expectations import contains, equals, has, lacks
-from ..netns import PATIENCE, held_up, wait_until
+from ..netns import held_up, wait_until
 from ..netns import run as execute
 from ..timers import LEASE_SECONDS
 from . import link_readiness, object_state
@@ -102,7 +102,7 @@ def _silent_end_hosts(report, pair):
 
     def are_stored():
         path = pathlib.Path(new.path("state"), "recent-macs")
-        return path.exists() and all(mac.encode() in path.read_bytes() for mac in (server, machine))
+        return path.exists() and server.encode() in path.read_bytes()
 
     start = pair.stop(new.name)
     report.eventually("a server and a VM behind an external VTEP talk while the backup is down", have_spoken)
@@ -110,12 +110,12 @@ def _silent_end_hosts(report, pair):
     for name in (f"hosts/{new.name}", f"trunks/t-{new.name}"):
         object_state.expect(pair, name, "MEMBER_SILENT", without=[new.name])
     start()
-    report.eventually("the backup returns and stores both MACs", are_stored)
+    report.eventually("the backup returns and stores the server", are_stored)
     start_witness, start_new, _ = (pair.kill(name) for name in (WITNESS, new.name, old.name))
     with contextlib.closing(Port(pair.stations, "server")) as port:
         start_witness()
         start_new()
         report.eventually("after a power loss the old forwarder stays down: the VTEP sends to the new one",
                           lambda: sends_to(new), explain=kernel.learned, seconds=60)
-        report.check("and the switch hears of the VM",
-                     port.recorder.wait(lambda frame: (frame.ethertype, frame.source) == (_RARP, machine), PATIENCE))
+        report.check("the switch does not hear of the VM, which may have moved meanwhile",
+                     not port.recorder.wait(lambda frame: (frame.ethertype, frame.source) == (_RARP, machine), 1))

@@ -80,6 +80,13 @@ impl RecentMacs {
         Self(seen)
     }
 
+    /// Returns the entries that may outlast a restart: those of the physical network, which are announced only to
+    /// VTEPs. A VM may have moved there while no gateway ran, and its announcement would cut it off from its own switch.
+    #[must_use]
+    pub fn for_next_run(macs: &[RecentMac]) -> Self {
+        Self(macs.iter().filter(|one| matches!(one.side, MacSide::Vlan(_))).cloned().collect())
+    }
+
     /// Whether two lists differ at most in when their entries expire.
     pub fn has_same_macs(&self, other: &Self) -> bool {
         let [ours, theirs] = [self, other].map(|list| {
@@ -135,6 +142,13 @@ vlanLinks: [{gatewayBridge: gw, vid: 10, bridge: blue}]";
         let (old, new) = ([mac(1, MacSide::Overlay, 5)], [mac(1, MacSide::Uncertain, 6)]);
         assert_eq!(merged(&old, 0, &new), new);
         assert_eq!(merged(&new, 0, &old), new);
+    }
+
+    #[test]
+    fn only_macs_of_the_physical_network_outlast_a_restart() {
+        let sides = [MacSide::Overlay, MacSide::Vlan(VlanId::MIN), MacSide::Uncertain];
+        let macs: Vec<_> = (1..).zip(sides).map(|(number, side)| mac(number, side, 600)).collect();
+        assert_eq!(RecentMacs::for_next_run(&macs).entries(), &macs[1..2]);
     }
 
     #[test]

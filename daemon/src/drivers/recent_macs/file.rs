@@ -1,4 +1,4 @@
-//! Keeps the recent MACs across a restart, as an encoded `ListMacsResponse`.
+//! Keeps the recent MACs of the physical network across a restart, as an encoded `ListMacsResponse`.
 //!
 //! The file is only a hint, so a damaged one is ignored. It is written by a separate thread, which no other thread
 //! waits for.
@@ -34,8 +34,9 @@ pub(super) fn spawn(
     let (sender, lists) = mpsc::sync_channel::<Arc<RecentMacs>>(0);
     std::thread::Builder::new().name("sluice-recent".to_owned()).spawn(move || {
         drop(loaded.send(load(&path, clock).unwrap_or_default()));
-        let (mut written, mut at) = (Arc::<RecentMacs>::default(), Duration::ZERO);
+        let (mut written, mut at) = (RecentMacs::default(), Duration::ZERO);
         for list in lists {
+            let list = RecentMacs::for_next_run(list.entries());
             let macs = list.entries();
             let is_stale = !macs.is_empty() && clock.now() >= at + REFRESH;
             if !is_stale && list.has_same_macs(&written) {
@@ -57,5 +58,7 @@ fn load(path: &Path, clock: Clock) -> Option<Vec<RecentMac>> {
     // If a power loss has set the clock back, the file counts as new.
     let age = Duration::from_millis(clock.wall().0).saturating_sub(written);
     let list = v1::ListMacsResponse::decode(fs::read(path).ok()?.as_slice()).ok()?;
-    Some(list.macs.iter().filter_map(|one| decode(one, clock.now(), age)).collect())
+    let macs: Vec<_> = list.macs.iter().filter_map(|one| decode(one, clock.now(), age)).collect();
+    // The files of release 0.4.0 have the MACs of the overlay too.
+    Some(RecentMacs::for_next_run(&macs).entries().to_vec())
 }
