@@ -1,7 +1,7 @@
 //! Read-only view of the workers, for all threads but the control thread.
 //!
-//! The control thread owns the worker handles and copies their state here. A stalled control thread therefore looks
-//! like stalled workers, and the systemd watchdog detects both.
+//! The control thread owns the worker handles and copies their state here. Liveness is read from the worker itself, so
+//! that a long compile does not look like a stall.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -29,7 +29,9 @@ pub struct WorkerView {
     pub is_dedicated: bool,
     monitor: WorkerMonitor,
     ticks_per_second: u64,
+    /// The start of the last iteration that the control thread has seen, and when it looked.
     alive_at: AtomicU64,
+    observed_at: AtomicU64,
     busy: AtomicU64,
     all: AtomicU64,
     gap_max: AtomicU64,
@@ -69,6 +71,7 @@ impl WorkerView {
             monitor,
             ticks_per_second,
             alive_at: AtomicU64::new(rte_rs::ticks()),
+            observed_at: AtomicU64::new(rte_rs::ticks()),
             busy: zero(),
             all: zero(),
             gap_max: zero(),
@@ -85,6 +88,7 @@ impl WorkerView {
         if seen.alive_at != 0 {
             self.alive_at.store(seen.alive_at, Ordering::Relaxed);
         }
+        self.observed_at.store(rte_rs::ticks(), Ordering::Relaxed);
         self.busy.store(seen.busy_ticks, Ordering::Relaxed);
         let all = seen.busy_ticks + seen.idle_ticks + seen.slept_ticks;
         self.all.store(all, Ordering::Relaxed);
@@ -128,10 +132,15 @@ impl WorkerView {
         self.monitor.last_iteration_at()
     }
 
-    /// Returns the time since the control thread last saw the worker alive.
+    /// Returns the time since the worker's last iteration.
     pub fn silent_for(&self) -> Duration {
-        let alive_at = self.alive_at.load(Ordering::Relaxed);
-        ticks_as_time(rte_rs::ticks().saturating_sub(alive_at), self.ticks_per_second)
+        let alive_at = self.alive_at.load(Ordering::Relaxed).max(self.last_iteration());
+        self.time_of(rte_rs::ticks().saturating_sub(alive_at))
+    }
+
+    /// Returns the age of what the control thread has copied here, such as the epoch.
+    pub fn observed_ago(&self) -> Duration {
+        self.time_of(rte_rs::ticks().saturating_sub(self.observed_at.load(Ordering::Relaxed)))
     }
 
     /// Converts the worker's ticks to a duration.

@@ -138,7 +138,10 @@ fn workers(shared: &Shared, site: &SiteView, now: Duration, list: &mut Vec<Condi
             );
             let object = format!("workers/{}", worker.index);
             list.push(Condition::new(Reason::WorkerStalled, object, message));
-        } else if worker.epoch() < site.epoch && !is_fresh(site, now) {
+        } else if worker.epoch() < site.epoch
+            && !is_fresh(site, now)
+            && worker.observed_ago() < STALLED
+        {
             let message = format!(
                 "worker {} runs generation {} of the tables, the newest is {}",
                 worker.index,
