@@ -2,7 +2,7 @@
 //! reason's generic text.
 
 use bridge_model::catalog::reason::DropReason;
-use bridge_model::election::forwarders;
+use bridge_model::compile::forwarder_table;
 use bridge_model::text::Shortened;
 use bridge_model::topology::{
     Kind, LinkKey, ObjectRef, RedundancyMode, TrunkPort, VlanLink, VlanSet,
@@ -245,16 +245,15 @@ fn dead_interface(context: &TraceContext<'_>, reason: DropReason) -> Cause {
 /// The DF of a VLAN, as far as this host knows.
 fn forwarder<'c>(context: &TraceContext<'c>, gateway: &'c Name, vid: VlanId) -> Option<&'c Name> {
     let (topology, view) = (&context.site.topology, &context.site.view);
-    let verdict = view.verdicts.as_ref().and_then(|verdicts| verdicts.get(gateway));
-    if let Some(adopter) = verdict.and_then(|verdict| verdict.adopter(vid)) {
-        return Some(adopter);
+    let rows = forwarder_table(topology, view).remove(gateway).unwrap_or_default();
+    if let Some(row) = rows.iter().find(|row| row.vids.contains(vid)) {
+        return Some(row.forwarder);
     }
-    let Some(leases) = &view.leases else {
-        return forwarders(topology, &view.passed_over).get(&(gateway, vid)).copied();
-    };
+    // The table has no row for another host's lease.
+    let leases = view.leases.as_ref()?;
     let line = leases.assignments.current().segments.get(gateway)?.pair(vid)?;
     let mut hosts = line.holders().filter_map(|member| leases.hosts.get(&member));
-    hosts.find(|host| !leases.fenced.contains(*host))
+    hosts.find(|host| !leases.has_failed(gateway, host))
 }
 
 fn standby(context: &TraceContext<'_>, loss: &Loss) -> Option<Cause> {
