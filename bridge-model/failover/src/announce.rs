@@ -8,6 +8,7 @@ mod backlog;
 mod mlag;
 mod queries;
 mod recent;
+mod static_moves;
 mod trunk_moves;
 
 use std::cell::OnceCell;
@@ -23,9 +24,11 @@ pub use self::backlog::Backlog;
 pub use self::mlag::{MlagSiblings, Service};
 pub use self::queries::Queries;
 pub use self::recent::{MacSide, RecentMac, RecentMacs};
+pub use self::static_moves::StaticMoves;
 pub use self::trunk_moves::{TrunkMoves, TrunkVids};
-use crate::Vids;
-use crate::gateway::{Host, Round};
+use crate::gateway::Round;
+use crate::host::Host;
+use crate::vids::Vids;
 
 /// A site together with the tables compiled from it.
 #[derive(Clone, Copy, Debug)]

@@ -9,10 +9,10 @@ use bridge_model::assignment::{Assignment, Assignments, Generation, Incarnation,
 use bridge_model::replicated::{Drain, Members, NodeId, Replicated};
 use bridge_model::topology::{Failover, Topology};
 
-use crate::Timing;
 use crate::assignment::next_assignment;
 use crate::lease::PeerView;
 use crate::member::{Order, Overview};
+use crate::timing::Timing;
 
 /// An input to the [`Coordinator`].
 #[derive(Clone, Copy, Debug)]

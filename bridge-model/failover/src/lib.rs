@@ -1,7 +1,7 @@
 //! All fail-over policy, as state machines. The design is in `docs/design/failover.md`.
 //!
-//! Each machine has one entry point, `handle(now, event) -> actions`. There are three machines because their threads
-//! must not wait for each other:
+//! A machine takes the time and an event, and returns actions. There are three machines because their threads must not
+//! wait for each other:
 //!
 //! ```text
 //!                 orders               reports
@@ -31,6 +31,7 @@ pub mod coordinator;
 pub mod coverage;
 pub mod gateway;
 pub mod heartbeat;
+mod host;
 pub mod lease;
 pub mod member;
 pub mod paths;
@@ -43,5 +44,6 @@ mod timing;
 pub mod transit;
 mod vids;
 
+pub use host::{Faults, Host, HostFault, trunk_hosts};
 pub use timing::Timing;
 pub use vids::Vids;

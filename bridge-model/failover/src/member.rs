@@ -11,11 +11,11 @@ use bridge_model::replicated::NodeId;
 use bridge_model::topology::Failover;
 use bridge_model::types::Name;
 
-use crate::Timing;
 use crate::heartbeat::Heartbeat;
 use crate::lease::{self, LeaseMachine, PeerView, Readiness, Succession};
 use crate::paths::{Path, PathView, Paths};
 use crate::switchover::digest::FrameDigest;
+use crate::timing::Timing;
 
 /// An input to the [`Member`], on the heartbeat thread.
 #[derive(Debug)]

@@ -127,9 +127,10 @@ impl Timing {
     pub const PSEUDOWIRE_HELLO: Duration = ms(200);
     /// Pseudowire: how long it stays cut after a switch port did not hear the other, unless claims show the repair.
     pub const PSEUDOWIRE_RETRY: Duration = ms(60_000);
-    /// Trunk probes: how long after a receive overrun missing probes are not counted.
-    pub const PROBE_OVERRUN: Duration = ms(1000);
-    /// Trunk probes: a second withdrawal within this time doubles the hold-down.
+    /// Trunk probes: how long missing probes prove nothing after a receive overrun, or after another frame of the peer.
+    pub const PROBE_EXCUSE: Duration = ms(1000);
+    /// Trunk probes: a second withdrawal within this time doubles the hold-down. A loss that has followed the
+    /// forwarder moves nothing for this long.
     pub const PROBE_RECORD: Duration = ms(600_000);
     /// A member without a Raft leader for this long is detached. An election takes less.
     pub const LEADERLESS: Duration = ms(1000);

@@ -6,7 +6,8 @@ use std::time::Duration;
 use bridge_model::replicated::{Member, Replicated};
 use bridge_model::types::Name;
 use failover::Vids;
-use failover::coverage::{Evidence, FRESH, MemberReport, Monitor, Observer, trunk_hosts};
+use failover::coverage::{Evidence, FRESH, MemberReport, Monitor, Observer};
+use failover::trunk_hosts;
 
 use super::state::Shared;
 use super::{ReceivedReport, Report};

@@ -10,10 +10,11 @@ use bridge_model::compile::PeerTable;
 use bridge_model::topology::LinkKey;
 use bridge_model::types::{InterfaceId, Name};
 use cluster::host::Cluster;
+use failover::Host;
 use failover::Vids;
-use failover::coverage::{DataPlane, FRESH, Sightings, trunk_hosts};
-use failover::gateway::Host;
+use failover::coverage::{DataPlane, FRESH, Sightings};
 use failover::readiness::{Examiner, HostLinks};
+use failover::trunk_hosts;
 use wire::bfd::State;
 
 use crate::drivers::failover::LeaseKeeper;

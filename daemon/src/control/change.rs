@@ -8,8 +8,8 @@ use bridge_model::compile::Scope;
 use bridge_model::replicated::ClusterId;
 use bridge_model::topology::Topology;
 use bridge_model::types::Revision;
-use failover::gateway::{Event, Host};
-use failover::transit;
+use failover::Host;
+use failover::gateway::Event;
 use proto::failure::Failure;
 use protocols::loop_detect::entering;
 
@@ -131,11 +131,12 @@ impl Control {
         let compiled = compilation.compiled().clone();
         let (now, interfaces) = (self.shared.now(), self.shared.interfaces.all());
         self.compiler.commit(numbering, compilation);
+        self.take_lost_links();
         let mut learning = self.shared.learning.lock();
         self.compiler.release(&mut learning.released);
         let host = Host { topology: &topology, view: &self.view };
         self.failover.keeper.handle(Event::Publishing(image.epoch(), host));
-        self.transit.handle(now, &interfaces, transit::Event::Configured(host));
+        self.trunks.lock().configure(&topology, &self.view);
         let history = learning.learner.take_history();
         let refused = learning.learner.install(&image, &compiled.static_macs, now);
         self.publisher.publish(&image, began);
@@ -181,7 +182,7 @@ impl Control {
             published: now,
         });
         let (before, after) = (self.shared.site(), Arc::clone(&site));
-        self.notify_trunk_moves(&before, &after);
+        self.notify_moves(&before, &after);
         self.shared.events.record_publication(Publication {
             before,
             after,

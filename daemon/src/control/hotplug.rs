@@ -190,6 +190,7 @@ impl Control {
                 Outcome::Closed => self.hotplug.slots.closed(now, id),
             }
         }
+        self.take_lost_links();
         if self.links.is_due(now, self.publisher.workers()) || has_events {
             self.follow_links(now);
         }
@@ -207,6 +208,16 @@ impl Control {
         }
         self.publish_interfaces();
         self.send_due_replies(now);
+    }
+
+    /// Records the losses of carrier that were found while this thread was busy, so that it does not undo them.
+    pub(super) fn take_lost_links(&mut self) {
+        let lost = std::mem::take(&mut self.trunks.lock().lost_links);
+        for id in lost {
+            let Some(interface) = self.hotplug.table.get(id) else { continue };
+            self.links.record(id, interface, LinkState::Down, &mut self.view);
+            self.hotplug.is_compile_due = true;
+        }
     }
 
     fn follow_links(&mut self, now: Duration) {
@@ -237,7 +248,7 @@ impl Control {
         interface.workers =
             self.hotplug.assignment.attach(PortPlan { interface: id, queues, pollers });
         self.put_interface(id, Some(interface));
-        self.transit.forget(id);
+        self.trunks.lock().transit.forget(id);
         self.hotplug.is_compile_due = true;
         let Some(interface) = self.hotplug.table.handle(id) else { return };
         nic_link::watch(&interface, &self.hotplug.wakeup);
@@ -293,7 +304,7 @@ impl Control {
     }
 
     fn forget_interface(&mut self, id: InterfaceId) {
-        self.transit.forget(id);
+        self.trunks.lock().transit.forget(id);
         self.shared.learning.lock().learner.live().set_lease(id, u64::MAX);
         let mut observed = self.shared.observed.lock();
         observed.neighbors.forget(id);

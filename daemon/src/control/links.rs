@@ -80,7 +80,17 @@ impl LinkPoller {
         interface: &Interface,
         view: &mut HostView,
     ) -> Option<LinkChange> {
-        let change = self.monitor.record(id, interface.poll_link())?;
+        self.record(id, interface, interface.poll_link(), view)
+    }
+
+    pub(super) fn record(
+        &mut self,
+        id: InterfaceId,
+        interface: &Interface,
+        state: LinkState,
+        view: &mut HostView,
+    ) -> Option<LinkChange> {
+        let change = self.monitor.record(id, state)?;
         self.shared.events.record(events::link_event(interface, change.to, &self.shared.site()));
         if let Some(view) = view.interfaces.get_mut(id.index()) {
             view.link = if change.to == LinkState::Up { Link::Up } else { Link::Down };

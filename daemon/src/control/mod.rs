@@ -39,6 +39,7 @@ use bridge_model::types::Name;
 use fwd::counters::CounterSlots;
 use fwd::{DropSample, PuntFrame};
 use fwd_worker::{LinkMonitor, Stopped, WorkerHandle};
+use parking_lot::Mutex;
 use protocols::lacp::Hold;
 use protocols::suppression::Domains;
 use rtrb::Consumer;
@@ -62,13 +63,12 @@ use self::shared_lags::SharedLags;
 use self::silent_lag_members::SilentLagMembers;
 use self::site_file::SiteFileDriver;
 pub use self::site_file::{EditCheck, SiteSource};
-use self::transit::TrunkCounts;
 use self::trunk_probes::TrunkProbes;
 use crate::drivers::dpdk_log::DpdkLog;
 use crate::drivers::failover::LeaseKeeper;
 use crate::drivers::protocols::{ProtocolHandle, Report};
 use crate::drivers::site_store::{Fingerprint, SiteStore};
-use crate::drivers::transit::TransitDriver;
+use crate::drivers::trunk_watch::{StandIn, TransitDriver, TrunkWatch};
 use crate::state::Shared;
 use crate::state::events::Cause;
 
@@ -139,8 +139,8 @@ struct Control {
     shared_lags: SharedLags,
     silent_lag_members: SilentLagMembers,
     suppressing: Domains,
-    transit: TransitDriver,
-    trunk_counts: TrunkCounts,
+    /// Lock order: after the learner's lock, before the gateway's. Never held during a compile.
+    trunks: Arc<Mutex<TrunkWatch>>,
     protocol: ProtocolHandle,
     housekeeping: Housekeeping,
     failover: FailoverDriver,
@@ -157,6 +157,10 @@ pub fn spawn(parts: Parts) -> std::io::Result<(ControlHandle, JoinHandle<Vec<Sto
     let images = Images::new(parts.mailboxes, workers, Arc::clone(&parts.leases));
     let publisher = Publisher::new(shared(), images, parts.workers);
     let failover = FailoverDriver::start(&parts.shared, parts.leases, &publisher, &parts.protocol)?;
+    let trunks =
+        TrunkWatch::new(shared(), Arc::clone(&failover.keeper), parts.punts, parts.transit);
+    let trunks = Arc::new(Mutex::new(trunks));
+    let stand_in = StandIn::spawn(Arc::clone(&trunks), parts.protocol.link_notifier())?;
     let control = Control {
         shared: shared(),
         view: parts.view,
@@ -167,27 +171,26 @@ pub fn spawn(parts: Parts) -> std::io::Result<(ControlHandle, JoinHandle<Vec<Sto
         site_file: SiteFileDriver::start(shared(), parts.store, parts.fingerprint)?,
         protection: parts.protection,
         trunk_probes: TrunkProbes::new(shared(), parts.run, parts.secret),
-        punts: Punts::new(shared(), parts.punts, parts.samples),
+        punts: Punts::new(shared(), parts.samples),
         hotplug: Hotplug::start(parts.interfaces, &parts.shared)?,
         links: LinkPoller::new(shared(), parts.monitor, parts.ticks_per_second),
         lldp: Lldp::default(),
         shared_lags: SharedLags::default(),
         silent_lag_members: SilentLagMembers::default(),
         suppressing: Domains::default(),
-        transit: parts.transit,
-        trunk_counts: TrunkCounts::default(),
+        trunks,
         protocol: parts.protocol,
         housekeeping: Housekeeping::new(shared(), parts.dpdk_log),
         failover,
     };
     let thread = std::thread::Builder::new().name("sluice-control".to_owned());
-    let thread = thread.spawn(move || control.run(&commands))?;
+    let thread = thread.spawn(move || control.run(&commands, stand_in))?;
     Ok((ControlHandle { sender, thread: thread.thread().clone() }, thread))
 }
 
 impl Control {
     /// Runs until told to stop. The workers then send their queued frames and return their queues.
-    fn run(mut self, commands: &mpsc::Receiver<Command>) -> Vec<Stopped> {
+    fn run(mut self, commands: &mpsc::Receiver<Command>, stand_in: StandIn) -> Vec<Stopped> {
         self.hotplug.listen();
         peers::share_addresses(&self.shared.interfaces.all(), &self.shared.site().tables.underlay);
         loop {
@@ -201,8 +204,9 @@ impl Control {
             }
             self.tick();
         }
+        drop(stand_in);
         self.publisher.cancel_replies();
-        self.transit.open(&self.shared.interfaces.all(), Duration::MAX);
+        self.trunks.lock().transit.open(&self.shared.interfaces.all(), Duration::MAX);
         self.silent_lag_members.bounces.end_due(&self.shared.interfaces.all(), Duration::MAX);
         self.failover.stop();
         // Stop the protocols first, so that their final frames go out with the workers' last frames.
@@ -316,14 +320,9 @@ impl Control {
     }
 
     fn follow_punts(&mut self, now: Duration) {
-        let Self { punts, view, compiler, protection, trunk_probes, failover, .. } = self;
-        let claims = &failover.keeper.claims;
-        let scopes =
-            punts.take_frames(now, view, &compiler.slots, protection, trunk_probes, claims);
-        for bpdu in punts.bpdus.drain(..) {
-            let event = ::failover::transit::Event::Bpdu(bpdu.interface, &bpdu.bytes);
-            self.transit.handle(now, &self.shared.interfaces.all(), event);
-        }
+        let arrived = self.trunks.lock().serve();
+        let Self { punts, view, compiler, protection, trunk_probes, .. } = self;
+        let scopes = punts.dispatch(now, arrived, view, &compiler.slots, protection, trunk_probes);
         if !punts.passed_on.is_empty() {
             self.protocol.probe(std::mem::take(&mut punts.passed_on));
         }
@@ -366,7 +365,7 @@ impl Control {
                 self.shared.events.record(event);
             }
             self.reuse.record_report(self.shared.now(), &report, &self.shared);
-            changed |= peers::apply(report, &site, &mut self.view, &self.failover.keeper);
+            changed |= peers::apply(report, &site, &mut self.view);
         }
         changed |= self.update_quarantine();
         if changed {
@@ -400,7 +399,7 @@ impl Control {
             learning.learner.live().policers().prune(rte_rs::ticks());
         }
         if self.publisher.is_quiesced() {
-            self.transit.open(&self.shared.interfaces.all(), now);
+            self.trunks.lock().transit.open(&self.shared.interfaces.all(), now);
         }
         self.publisher.report_programmed(now, oldest, self.site_file.ceiling());
     }

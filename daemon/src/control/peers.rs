@@ -4,10 +4,8 @@ use std::collections::BTreeSet;
 
 use bridge_model::compile::{HostView, Link, Scope, UnderlayTable};
 use bridge_model::types::{MacAddr, Name};
-use failover::gateway::{Event, Host};
 use pmd_config::node::Kind;
 
-use crate::drivers::failover::LeaseKeeper;
 use crate::drivers::kernel_taps::link_local::{self, Identifier};
 use crate::drivers::protocols::Report;
 use crate::state::SiteView;
@@ -15,12 +13,7 @@ use crate::state::interface::Interface;
 use crate::state::interfaces::Interfaces;
 
 /// Applies one report to `view`. Returns true if the site must be recompiled.
-pub(super) fn apply(
-    report: Report,
-    site: &SiteView,
-    view: &mut HostView,
-    leases: &LeaseKeeper,
-) -> bool {
+pub(super) fn apply(report: Report, site: &SiteView, view: &mut HostView) -> bool {
     let tables = &site.tables;
     let is_there = |name: &Name| tables.underlay.peers.iter().any(|peer| peer.name == *name);
     match report {
@@ -44,15 +37,12 @@ pub(super) fn apply(
         }
         Report::Lag { name, link: Link::Up } => view.lags_up.insert(name),
         Report::Lag { name, link: Link::Down } => view.lags_up.remove(&name),
-        Report::Uplink(link) => {
-            leases.handle(Event::Uplink(link, Host { topology: &site.topology, view }));
-            false
-        }
         // No recompile: the peer has been removed from the site, or the report does not affect the tables.
         Report::PeerDown { .. }
         | Report::AvoidedLinks { .. }
         | Report::PathMtu { .. }
         | Report::PeerRevision { .. }
+        | Report::Uplink(_)
         | Report::LagMember { .. } => false,
         Report::Conflict(conflict) => {
             let (link, address, mac) = (conflict.link, conflict.address, conflict.mac);

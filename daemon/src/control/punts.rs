@@ -7,6 +7,7 @@ use bridge_model::catalog::reason::{DropReason, PuntReason};
 use bridge_model::compile::{HostView, Scope};
 use bridge_model::topology::SendsTo;
 use bridge_model::types::Name;
+use failover::probing;
 use fwd::counters::{CounterSlots, Owner, PortSlot};
 use fwd::{DropSample, PuntFrame};
 use protocols::stp::snoop::Snooper;
@@ -16,98 +17,90 @@ use super::compiler::Compiler;
 use super::protection::PortProtection;
 use super::trunk_probes::TrunkProbes;
 use super::tunnel_probes;
-use crate::drivers::claims::Mailbox;
 use crate::drivers::protocols::{Announcement, Outgoing};
 use crate::drivers::trunk_frames;
+use crate::drivers::trunk_watch::Punted;
 use crate::state::tunnel_packet::Outer;
 use crate::state::workers::ticks_as_time;
 use crate::state::{Shared, SiteView};
 
-/// Maximum frames taken from one worker per iteration, so that a flood of them does not delay requests.
+/// Maximum samples taken from one worker per iteration, so that a flood of them does not delay requests.
 const BATCH: usize = 256;
 
-/// The control thread's ends of the workers' rings.
 pub(super) struct Punts {
     shared: Arc<Shared>,
-    frames: Vec<Consumer<PuntFrame>>,
     samples: Vec<Consumer<DropSample>>,
     snooper: Snooper,
-    /// The BPDUs that have arrived. The caller of `take_frames` empties this list and the next two.
-    pub(super) bpdus: Vec<PuntFrame>,
-    /// The loop probes to send on, into or out of a pseudowire.
+    /// The loop probes to send on, into or out of a pseudowire. The caller of `dispatch` empties this list and the next.
     pub(super) passed_on: Vec<Outgoing>,
     /// The loop probes to send on into tunnels.
     pub(super) tunnelled: Vec<Announcement>,
 }
 
 impl Punts {
-    pub(super) fn new(
-        shared: Arc<Shared>,
-        frames: Vec<Consumer<PuntFrame>>,
-        samples: Vec<Consumer<DropSample>>,
-    ) -> Self {
+    pub(super) fn new(shared: Arc<Shared>, samples: Vec<Consumer<DropSample>>) -> Self {
         Self {
             shared,
-            frames,
             samples,
             snooper: Snooper::default(),
-            bpdus: Vec::new(),
             passed_on: Vec::new(),
             tunnelled: Vec::new(),
         }
     }
 
     /// Dispatches the control frames. Returns the scopes to flush because of spanning tree topology changes.
-    pub(super) fn take_frames(
+    pub(super) fn dispatch(
         &mut self,
         now: Duration,
+        arrived: Vec<Punted>,
         view: &HostView,
         slots: &CounterSlots,
         protection: &mut PortProtection,
         trunk_probes: &mut TrunkProbes,
-        claims: &Mailbox,
     ) -> Vec<Scope> {
         let mut scopes = Vec::new();
-        for worker in 0..self.frames.len() {
-            for _ in 0..BATCH {
-                let Ok(frame) = self.frames[worker].pop() else { break };
-                match frame.reason {
-                    PuntReason::Bpdu | PuntReason::Pvst => {
-                        let site = self.shared.site();
-                        let Some(binding) = trunk_frames::binding(&site, frame.interface) else {
-                            continue;
-                        };
-                        // A BPDU from a pseudowire has met the guards on the other host.
-                        if binding.host == view.host {
-                            protection.guard_trunk(now, &binding, &frame);
-                            trunk_probes.handle_bpdu(now, &binding);
-                        }
-                        let at = (&binding.host, &binding.interface);
-                        scopes.extend(self.snooper.frame(now, &site.topology, at, &frame.bytes));
-                        self.bpdus.push(frame);
-                    }
-                    PuntReason::Lldp => self.take_lldp(now, slots, &frame),
-                    PuntReason::LoopProbe => {
-                        let site = self.shared.site();
-                        let is_taken = trunk_frames::open(&site, &frame).is_some_and(|opened| {
-                            trunk_probes.handle_frame(now, &opened) || claims.receive_frame(&opened)
-                        });
-                        if !is_taken {
-                            self.take_loop_probe(now, &site, protection, &frame);
-                        }
-                    }
-                    // Ignore these: a trunk without a LAG runs no LACP, and frames with the other punt reasons arrive
-                    // on a separate ring.
-                    PuntReason::SlowProtocol
-                    | PuntReason::UnderlayNeighbor
-                    | PuntReason::UnderlayIcmp
-                    | PuntReason::UnderlayMembership
-                    | PuntReason::HostMessage
-                    | PuntReason::Bfd
-                    | PuntReason::Pseudowire
-                    | PuntReason::Fragment
-                    | PuntReason::NeighborSuppressed => {}
+        for punted in arrived {
+            let frame = match punted {
+                Punted::Frame(frame) => frame,
+                Punted::Claim(trunk, vid, claim) => {
+                    trunk_probes.prober.handle(now, probing::Event::Claim(&trunk, vid, &claim));
+                    continue;
                 }
+            };
+            match frame.reason {
+                PuntReason::Bpdu | PuntReason::Pvst => {
+                    let site = self.shared.site();
+                    let Some(binding) = trunk_frames::binding(&site, frame.interface) else {
+                        continue;
+                    };
+                    // A BPDU from a pseudowire has met the guards on the other host.
+                    if binding.host == view.host {
+                        protection.guard_trunk(now, &binding, &frame);
+                        trunk_probes.handle_bpdu(now, &binding);
+                    }
+                    let at = (&binding.host, &binding.interface);
+                    scopes.extend(self.snooper.frame(now, &site.topology, at, &frame.bytes));
+                }
+                PuntReason::Lldp => self.take_lldp(now, slots, &frame),
+                PuntReason::LoopProbe => {
+                    let site = self.shared.site();
+                    let is_taken = trunk_frames::open(&site, &frame)
+                        .is_some_and(|opened| trunk_probes.handle_frame(now, &opened));
+                    if !is_taken {
+                        self.take_loop_probe(now, &site, protection, &frame);
+                    }
+                }
+                // Ignore these: a trunk without a LAG runs no LACP, and frames with the other punt reasons arrive
+                // on a separate ring.
+                PuntReason::SlowProtocol
+                | PuntReason::UnderlayNeighbor
+                | PuntReason::UnderlayIcmp
+                | PuntReason::UnderlayMembership
+                | PuntReason::HostMessage
+                | PuntReason::Bfd
+                | PuntReason::Pseudowire
+                | PuntReason::Fragment
+                | PuntReason::NeighborSuppressed => {}
             }
         }
         scopes.extend(self.snooper.due(now));

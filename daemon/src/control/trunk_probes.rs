@@ -6,21 +6,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::catalog::reason::{DropReason, PuntReason};
-use bridge_model::compile::Scope;
+use bridge_model::compile::{Location, Scope};
 use bridge_model::key::ClusterKey;
 use bridge_model::topology::{Binding, RedundancyMode, Topology};
-use bridge_model::types::{IndividualMac, Name, VlanId};
-use failover::claims::{Claim, Received};
-use failover::gateway::{self, Host};
-use failover::probing::{Action, Counters, Event, Probe, Prober, Sighting, Withdrawn};
+use bridge_model::types::{IndividualMac, InterfaceId, Name, VlanId};
+use failover::announce::MacSide;
+use failover::gateway;
+use failover::probing::{Action, Counters, Event, Origin, Probe, Prober, Sighting, Withdrawn};
+use failover::{Host, trunk_hosts};
 use fwd::DropSample;
 use fwd::counters::PortSnapshot;
+use fwd::mac::EntryView;
+use parking_lot::Mutex;
 use wire::ethernet::Header;
 use wire::probe::Envelope;
 
 use super::Control;
 use crate::drivers::failover::LeaseKeeper;
-use crate::drivers::trunk_frames::{self, Opened, links_here, slot_of, vlan_of};
+use crate::drivers::trunk_frames::{self, Opened, frames_in, links_here, slot_of, vlan_of};
+use crate::drivers::trunk_watch::TrunkWatch;
 use crate::state::interface::Interface;
 use crate::state::{Shared, SiteView};
 
@@ -49,8 +53,6 @@ pub(super) struct TrunkProbes {
     is_key_shared: bool,
     /// Receive counts of each trunk's suspect VLANs in the previous round.
     received: BTreeMap<Name, BTreeMap<VlanId, u64>>,
-    /// The claims that have arrived since the last tick, each with its trunk and VLAN.
-    claims: Vec<(Name, VlanId, Received)>,
 }
 
 impl TrunkProbes {
@@ -59,14 +61,8 @@ impl TrunkProbes {
         let site = shared.site();
         let prober = Prober::new(site.view.host.clone(), run);
         let key = ClusterKey::new(secret);
-        let mut probes = Self {
-            shared,
-            prober,
-            key,
-            is_key_shared: false,
-            received: BTreeMap::new(),
-            claims: Vec::new(),
-        };
+        let mut probes =
+            Self { shared, prober, key, is_key_shared: false, received: BTreeMap::new() };
         probes.configure(Duration::ZERO, Host { topology: &site.topology, view: &site.view });
         probes
     }
@@ -81,12 +77,6 @@ impl TrunkProbes {
 
     /// Processes a frame sent to the probe address. Returns false if it is not a trunk probe of this cluster.
     pub(super) fn handle_frame(&mut self, now: Duration, frame: &Opened<'_>) -> bool {
-        if let Some((trunk, vid)) = frame.arrival
-            && let Some(claim) = Claim::open(frame.body, Some(&self.key))
-            && claim.is_authentic
-        {
-            self.claims.push((trunk.clone(), vid, claim));
-        }
         let Some(probe) = Probe::open(frame.body, &self.key) else { return false };
         if let Some((trunk, _)) = frame.arrival.filter(|(_, vid)| *vid == probe.vid) {
             self.prober.handle(now, Event::Probe(trunk, probe));
@@ -100,26 +90,13 @@ impl TrunkProbes {
         }
     }
 
-    /// Passes the current claims to the prober. Returns the trunks on which those of other hosts have arrived.
-    pub(super) fn take_claims(&mut self, now: Duration, keeper: &LeaseKeeper) -> Vec<Name> {
-        let mut trunks = Vec::new();
-        for (trunk, vid, received) in self.claims.drain(..) {
-            if keeper.with_gateway(|gateway| gateway.claims().is_current(&received)) {
-                let (site, claim) = (self.shared.site(), &received.claim);
-                self.prober.handle(now, Event::Claim(&trunk, vid, claim));
-                let port =
-                    site.topology.trunks.get(&trunk).filter(|_| claim.host != site.view.host);
-                trunks.extend(
-                    port.is_some_and(|one| claim.was_sent_in(&one.gateway_bridge, vid))
-                        .then_some(trunk),
-                );
-            }
-        }
-        trunks
-    }
-
     /// Returns the actions of a round, if one was due.
-    fn tick(&mut self, now: Duration, keeper: &LeaseKeeper) -> Option<Vec<Action>> {
+    fn tick(
+        &mut self,
+        now: Duration,
+        keeper: &LeaseKeeper,
+        watch: &Mutex<TrunkWatch>,
+    ) -> Option<Vec<Action>> {
         for report in keeper.take_trunk_reports() {
             if self.is_key_shared {
                 self.prober.handle(now, Event::Report(report));
@@ -131,8 +108,9 @@ impl TrunkProbes {
         let site = self.shared.site();
         self.watch_suspect_vlans(now, &site);
         self.request_vlan_samples();
-        let counters = self.counters(&site);
-        let readings = keeper.with_gateway(|gateway| self.prober.readings(gateway, counters));
+        let overruns = watch.lock().overruns.clone();
+        let counters = self.counters(&site, &overruns);
+        let readings = keeper.with_gateway(|gateway| gateway.readings(&self.prober, counters));
         Some(self.prober.handle(now, Event::Round(&readings)))
     }
 
@@ -175,24 +153,27 @@ impl TrunkProbes {
         let vid = vlan_of(trunk, header)?;
         let source = IndividualMac::try_from(header.source).ok()?;
         let segment = Scope::GatewayBridge { name: trunk.gateway_bridge.clone(), vid: Some(vid) };
-        let links = site.topology.links_of(&trunk.gateway_bridge);
-        let mut links = links.filter(|link| link.key.vid == vid);
-        let is_physical_flood = header.destination.is_group()
-            && links.all(|link| {
-                let fid = site.numbering.fid_of_bridge(&link.bridge, None);
-                let entry =
-                    fid.and_then(|fid| self.shared.learning.lock().learner.get(fid, source));
-                match entry {
-                    Some(entry) => site.numbering.covers(
-                        &segment,
-                        &site.topology,
-                        entry.fid,
-                        entry.bridge_port,
-                    ),
-                    None => learns_every_vm(&site.topology, &link.bridge),
+        let mode = site.topology.gateway_bridges.get(&trunk.gateway_bridge)?.mode;
+        let (mut is_physical, links) = (true, site.topology.links_of(&trunk.gateway_bridge));
+        for link in links.filter(|link| link.key.vid == vid) {
+            let fid = site.numbering.fid_of_bridge(&link.bridge, None);
+            match fid.and_then(|fid| self.shared.learning.lock().learner.get(fid, source)) {
+                None => is_physical &= learns_every_vm(&site.topology, &link.bridge),
+                Some(EntryView { fid, bridge_port, .. }) => {
+                    let location = site.numbering.locate(fid, bridge_port);
+                    if location.is_some_and(|at| is_in_overlay(&site.topology, mode, &at)) {
+                        return Some(Sighting { vid, origin: Origin::Overlay });
+                    }
+                    is_physical &=
+                        site.numbering.covers(&segment, &site.topology, fid, bridge_port);
                 }
-            });
-        Some(Sighting { vid, is_physical_flood })
+            }
+        }
+        let is_flood = is_physical && header.destination.is_group();
+        Some(Sighting {
+            vid,
+            origin: if is_flood { Origin::PhysicalFlood } else { Origin::Unknown },
+        })
     }
 
     /// Detects traffic in suspect VLANs from their counters, since frames of a forwarded VLAN are not sampled.
@@ -201,10 +182,10 @@ impl TrunkProbes {
         for trunk in self.prober.trunks().cloned().collect::<Vec<_>>() {
             let mut counts = BTreeMap::new();
             for vid in self.prober.suspect_vlans(&trunk).iter() {
-                let frames = self.frames_in(site, &trunk, [vid].into_iter());
+                let frames = frames_in(&self.shared, site, &trunk, [vid].into_iter());
                 let earlier = before.get(&trunk).and_then(|counts| counts.get(&vid));
                 if earlier.is_some_and(|earlier| *earlier != frames) {
-                    let sighting = Sighting { vid, is_physical_flood: false };
+                    let sighting = Sighting { vid, origin: Origin::Unknown };
                     self.prober.handle(now, Event::Frame(&trunk, sighting));
                 }
                 counts.insert(vid, frames);
@@ -213,35 +194,27 @@ impl TrunkProbes {
         }
     }
 
-    /// The number of frames that a trunk has accepted in these VLANs.
-    pub(super) fn frames_in(
+    fn counters(
         &self,
         site: &SiteView,
-        trunk: &Name,
-        vids: impl Iterator<Item = VlanId>,
-    ) -> u64 {
-        let Some(block) = site.slots.find_trunk(trunk) else { return 0 };
-        let workers = &self.shared.workers;
-        vids.flat_map(|vid| workers.iter().map(move |one| one.counters.vid(block, vid).rx.frames))
-            .sum()
-    }
-
-    fn counters(&self, site: &SiteView) -> BTreeMap<Name, Counters> {
+        overruns: &BTreeMap<InterfaceId, u64>,
+    ) -> BTreeMap<Name, Counters> {
         let (counts, interfaces) = (self.shared.raw_counts(), self.shared.interfaces.all());
         let of_trunk = |name: &Name| {
             let port = counts.port(slot_of(site, name)?);
             let trunk = site.topology.trunks.get(name)?;
             let gateway = site.topology.gateway_bridges.get(&trunk.gateway_bridge)?;
-            let links = links_here(site, trunk);
-            let missed: u64 =
-                links.filter_map(|id| interfaces.get(id)).map(Interface::missed).sum();
+            let missed = |id| {
+                interfaces.get(id).map_or(0, Interface::missed) + overruns.get(&id).unwrap_or(&0)
+            };
+            let missed: u64 = links_here(site, trunk).map(missed).sum();
             // An ARP or ND request that suppression answers counts as data, since the other trunks see it as a flood.
             let answered = port.consumed[PuntReason::NeighborSuppressed.index()];
             let no_data =
                 port.consumed.iter().sum::<u64>() - answered + dropped(&port, &NON_DATA_DROPS);
             let data = if gateway.mode == RedundancyMode::StpTransparent {
                 // Relayed BPDUs count as neither consumed nor dropped, and come from ports that do not forward too.
-                self.frames_in(site, name, site.topology.linked_vids(&gateway.name).iter())
+                frames_in(&self.shared, site, name, site.topology.linked_vids(&gateway.name).iter())
                     + dropped(&port, &[DropReason::TrunkStandby])
             } else {
                 port.rx.frames.wrapping_sub(no_data)
@@ -255,7 +228,9 @@ impl TrunkProbes {
 impl Control {
     /// Runs a round of trunk probes, if one is due.
     pub(super) fn follow_trunk_probes(&mut self, now: Duration) {
-        let Some(actions) = self.trunk_probes.tick(now, &self.failover.keeper) else { return };
+        let Some(actions) = self.trunk_probes.tick(now, &self.failover.keeper, &self.trunks) else {
+            return;
+        };
         self.describe_trunks(now);
         let mut frames = Vec::new();
         for action in actions {
@@ -287,16 +262,25 @@ impl Control {
                     self.republish(&[]);
                 }
                 Action::Faults(faults) => {
-                    self.execute(self.failover.keeper.handle(gateway::Event::TrunkFaults(faults)));
+                    self.failover.keeper.handle(gateway::Event::TrunkFaults(faults));
                 }
                 Action::Announce(vids) => {
-                    self.execute(self.failover.keeper.handle(gateway::Event::Rerouted(vids)));
+                    self.failover.keeper.handle(gateway::Event::Rerouted(vids));
                 }
             }
         }
         if !frames.is_empty() {
             self.protocol.probe(frames);
         }
+    }
+}
+
+fn is_in_overlay(topology: &Topology, mode: RedundancyMode, location: &Location) -> bool {
+    match MacSide::of(location, &trunk_hosts(topology)) {
+        MacSide::Overlay => true,
+        // Under spanning tree, a server can be learned behind another gateway as if it were a VM.
+        MacSide::Uncertain => mode == RedundancyMode::Lease,
+        MacSide::Vlan(_) => false,
     }
 }
 

@@ -10,12 +10,12 @@ use std::time::Duration;
 use bridge_model::key::ClusterKey;
 use cluster::inbox::Inbox;
 use failover::claims::{self, Claim, Destination, Received, Source};
-use failover::gateway::{Action, Event, Gateway};
+use failover::gateway::Gateway;
 use parking_lot::Mutex;
 
 use super::failover::LeaseKeeper;
 use super::protocols::{Outgoing, ProtocolHandle};
-use super::trunk_frames::{self, Opened};
+use super::trunk_frames;
 use crate::state::Shared;
 
 /// Minimum time between two iterations, which bounds the cost of a flood of claims.
@@ -40,18 +40,13 @@ impl Mailbox {
         self.key.lock().clone()
     }
 
-    /// Processes a frame sent to the probe address. Returns false if it is not a claim.
-    pub fn receive_frame(&self, frame: &Opened<'_>) -> bool {
-        let is_claim = Claim::has_magic(frame.body);
-        if let Some((trunk, vid)) = frame.arrival.filter(|_| is_claim) {
-            self.receive_payload(Source::Trunk(trunk.clone(), vid), frame.body);
-        }
-        is_claim
+    pub(super) fn open(&self, payload: &[u8]) -> Option<Received> {
+        Claim::open(payload, self.key().as_ref())
     }
 
     /// Opens a sealed claim and queues it.
     pub fn receive_payload(&self, source: Source, payload: &[u8]) {
-        if let Some(received) = Claim::open(payload, self.key().as_ref()) {
+        if let Some(received) = self.open(payload) {
             self.put(source, received);
         }
     }
@@ -108,10 +103,9 @@ fn run(shared: &Shared, keeper: &LeaseKeeper, send_frames: impl Fn(Vec<Outgoing>
     mailbox.thread.get_or_init(std::thread::current);
     while !mailbox.is_closed.load(Ordering::Acquire) {
         let mut frames = Vec::new();
-        for action in keeper.handle(Event::Claims(&mailbox.received.take())) {
-            if let Action::SendClaim(outgoing) = action {
-                send(shared, keeper, *outgoing, &mut frames);
-            }
+        let received = mailbox.received.take();
+        for outgoing in keeper.enter(|gateway, now| gateway.poll_claims(now, &received)) {
+            send(shared, keeper, outgoing, &mut frames);
         }
         if !frames.is_empty() {
             send_frames(frames);

@@ -11,8 +11,9 @@ use bridge_model::lacp::SharedLag;
 use bridge_model::types::Name;
 use cluster::inbox::Inbox;
 use cluster::leases::{Command, DataPlane, HeartbeatThread};
+use failover::Host;
 use failover::claims::{Claim, Received, Run, Source};
-use failover::gateway::{Action, DeadlineSlot, Event, Gateway, Host, NEVER};
+use failover::gateway::{DeadlineSlot, Effect, Event, Gateway, NEVER};
 use failover::member::{self, Report};
 use failover::probing;
 use failover::switchover::digest::FrameDigest;
@@ -49,9 +50,9 @@ pub struct LeaseKeeper {
     protocols: OnceLock<Thread>,
     /// Queue of received claims, for the claims thread.
     pub claims: Mailbox,
-    /// The hellos of pseudowires with their source addresses, for the control thread.
+    /// The hellos of pseudowires with their source addresses, for the trunk watch.
     pub hellos: Inbox<(IpAddr, Hello)>,
-    /// The progress of this host's drain, for the control thread.
+    /// The progress of this host's drain, for the trunk watch.
     pub drain: Mutex<Drain>,
 }
 
@@ -121,16 +122,22 @@ impl LeaseKeeper {
         self.with_gateway(Gateway::is_failing_over)
     }
 
-    /// Passes an event to the gateway. Returns the actions that the calling thread must execute.
-    pub fn handle(&self, event: Event<'_>) -> Vec<Action> {
-        self.handle_at(self.now(), event)
+    /// Passes an event to the gateway.
+    pub fn handle(&self, event: Event<'_>) {
+        self.enter(|gateway, now| gateway.handle(now, event));
     }
 
-    fn handle_at(&self, now: Duration, event: Event<'_>) -> Vec<Action> {
+    /// Calls one entry of the gateway with the time, and performs its effects.
+    pub fn enter<T>(&self, entry: impl FnOnce(&mut Gateway, Duration) -> T) -> T {
+        self.enter_at(self.now(), entry)
+    }
+
+    fn enter_at<T>(&self, now: Duration, entry: impl FnOnce(&mut Gateway, Duration) -> T) -> T {
         let mut gateway = self.gateway.lock();
-        let actions = gateway.handle(now, event);
-        for action in &actions {
-            if let Action::Deadlines(deadlines) = action {
+        let result = entry(&mut gateway, now);
+        let effects = gateway.take_effects();
+        for effect in &effects {
+            if let Effect::Deadlines(deadlines) = effect {
                 self.store(deadlines);
             }
         }
@@ -139,21 +146,18 @@ impl LeaseKeeper {
         if are_claims_due {
             self.claims.wake();
         }
-        let mut rest = Vec::new();
-        for action in actions {
-            match (action, self.threads.get()) {
-                (Action::Deadlines(_), _) => {}
-                (Action::SendOrder(order), Some((heartbeat_thread, _))) => {
-                    heartbeat_thread.send(Command::Member(order));
-                }
-                (Action::Wake, Some((_, control))) => {
+        let Some((heartbeat_thread, control)) = self.threads.get() else { return result };
+        for effect in effects {
+            match effect {
+                Effect::Deadlines(_) => {}
+                Effect::SendOrder(order) => heartbeat_thread.send(Command::Member(order)),
+                Effect::Wake => {
                     self.wake_takeover();
                     control.unpark();
                 }
-                (action, _) => rest.push(action),
             }
         }
-        rest
+        result
     }
 
     /// Runs `read` on the locked gateway. It must return quickly.
@@ -298,7 +302,7 @@ impl DataPlane for Reports {
     }
 
     fn report(&mut self, report: Report) {
-        self.keeper.handle_at(self.now, Event::Report(report));
+        self.keeper.enter_at(self.now, |gateway, now| gateway.handle(now, Event::Report(report)));
     }
 
     fn deliver(&mut self, frames: Vec<FrameDigest>) {
@@ -338,6 +342,11 @@ mod tests {
     #[test]
     fn send_lags_fails_before_the_cluster_starts() {
         assert!(!keeper().send_lags(Vec::new()), "the cluster has not begun");
+    }
+
+    #[test]
+    fn host_counts_as_drained_until_it_has_read_the_log() {
+        assert_eq!(*keeper().drain.lock(), Drain::Drained);
     }
 
     #[test]

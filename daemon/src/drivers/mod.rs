@@ -17,5 +17,5 @@ pub mod protocols;
 pub mod recent_macs;
 pub mod site_store;
 pub mod stored_macs;
-pub mod transit;
 pub mod trunk_frames;
+pub mod trunk_watch;

@@ -9,7 +9,7 @@ use wire::ethernet::Header;
 use wire::probe::Envelope;
 
 use crate::drivers::protocols::Outgoing;
-use crate::state::SiteView;
+use crate::state::{Shared, SiteView};
 
 /// A received frame without its envelope.
 #[derive(Debug)]
@@ -84,6 +84,18 @@ pub fn vlan_of(trunk: &TrunkPort, header: &Header) -> Option<VlanId> {
 /// Returns the counter slot of a trunk.
 pub fn slot_of(site: &SiteView, trunk: &Name) -> Option<PortSlot> {
     site.slots.find(&Owner::Port(trunk.clone()))
+}
+
+/// The number of frames that a trunk has accepted in these VLANs.
+pub fn frames_in(
+    shared: &Shared,
+    site: &SiteView,
+    trunk: &Name,
+    vids: impl Iterator<Item = VlanId>,
+) -> u64 {
+    let Some(block) = site.slots.find_trunk(trunk) else { return 0 };
+    let workers = &shared.workers;
+    vids.flat_map(|vid| workers.iter().map(move |one| one.counters.vid(block, vid).rx.frames)).sum()
 }
 
 /// The interfaces of a trunk on this host.

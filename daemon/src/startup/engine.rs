@@ -49,7 +49,7 @@ use crate::drivers::failover::LeaseKeeper;
 use crate::drivers::mac_learning::{self, LearnThread};
 use crate::drivers::protocols::{self, Facts, ProtocolHandle};
 use crate::drivers::site_store::SiteStore;
-use crate::drivers::transit::TransitDriver;
+use crate::drivers::trunk_watch::TransitDriver;
 use crate::startup::exit::{Exit, FatalError};
 use crate::startup::initial_site::Loaded;
 use crate::startup::node_file;
@@ -333,7 +333,7 @@ fn assemble(
     install(&mut learner, &image, &compiled, clock.now());
 
     let mut transit = TransitDriver::new(random_seed()?, links.clone(), Arc::clone(learner.live()));
-    let host = failover::gateway::Host { topology: &loaded.topology, view: &view };
+    let host = failover::Host { topology: &loaded.topology, view: &view };
     transit.handle(clock.now(), &interfaces.table, failover::transit::Event::Configured(host));
     let shares = interfaces.assignment.initial_ports();
     let (mailboxes, inputs) =

@@ -9,7 +9,7 @@ use bridge_model::replicated::MemberRole;
 use cluster::host::{Cluster, Options};
 use cluster::node::Timing;
 use failover::claims::Setting;
-use failover::gateway::{Action, Event};
+use failover::gateway::{self, Event, Gateway};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
@@ -128,7 +128,7 @@ pub fn run(node_path: &Path) -> Result<(), FatalError> {
 /// Hands this host's VLANs over to other hosts, if there are any, before shutdown.
 async fn drain(leases: &LeaseKeeper) {
     loop {
-        if let Some(Action::Exit { after, is_handed_over }) = leases.handle(Event::Stop).pop() {
+        if let Some(gateway::Exit { after, is_handed_over }) = leases.enter(Gateway::stop) {
             if !is_handed_over {
                 tracing::warn!("no new assignment has moved the VLANs of this host");
             }
@@ -138,7 +138,7 @@ async fn drain(leases: &LeaseKeeper) {
         tokio::time::sleep(failover::Timing::REVIEW).await;
     }
     leases.handle(Event::Set(Setting::Leaving));
-    while !leases.with_gateway(failover::gateway::Gateway::has_left) {
+    while !leases.with_gateway(Gateway::has_left) {
         tokio::time::sleep(failover::Timing::REVIEW).await;
     }
 }
@@ -246,7 +246,7 @@ async fn run_until_signal(shared: &Shared, served: &ApiHandle, mut signals: Sign
                     shown = line;
                 }
             }
-            () = tick(&mut watchdog) => if workers_are_alive(shared) { systemd::alive() },
+            () = tick(&mut watchdog) => if is_alive(shared) { systemd::alive() },
         }
     }
     shared.events.record(events::Event::new(
@@ -274,8 +274,9 @@ async fn tick(interval: &mut Option<Interval>) {
     }
 }
 
-fn workers_are_alive(shared: &Shared) -> bool {
-    shared.workers.iter().all(|worker| worker.silent_for() < STALLED)
+/// Whether the workers and the control thread run. The watchdog of systemd restarts the daemon if either hangs.
+fn is_alive(shared: &Shared) -> bool {
+    shared.workers.iter().all(|worker| worker.silent_for().max(worker.observed_ago()) < STALLED)
 }
 
 /// Returns the line that `systemctl status` shows.

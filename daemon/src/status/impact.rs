@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bridge_model::topology::Kind;
 use bridge_model::types::Name;
+use failover::Host;
 use failover::coverage::{Coverage, Impact, Reachability, Subject};
-use failover::gateway::Host;
 
 use super::overlay;
 use crate::state::conditions::{Condition, Reason, Severity};
@@ -179,6 +179,14 @@ trunks: [{name: t-gw-a, gatewayBridge: gw, host: gw-a, interface: eth1}]
         assert_eq!(graded([FORWARDS, STANDS_BY], &raised[..2]), Severity::Warning);
         assert_eq!(graded([FORWARDS, STANDS_BY], &raised), Severity::Error);
         assert_eq!(graded([(LegState::NoUnderlay, false), FORWARDS], &raised), Severity::Warning);
+    }
+
+    #[test]
+    fn dead_host_without_port_or_trunk_fails_no_other() {
+        let site = &testing::shared(SITE, &["up0", "up1", "eth1"]).site();
+        let mut list = [Condition::new(Reason::TunnelDown, "hosts/gw-b", "")];
+        grade(site, &Coverage::default(), &[], &mut list);
+        assert_eq!(list[0].severity, Severity::Warning);
     }
 
     #[test]

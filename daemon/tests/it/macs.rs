@@ -93,6 +93,20 @@ fn static_mac_forwards_survives_a_restart_and_can_be_deleted() {
 }
 
 #[test]
+fn static_mac_that_moves_is_announced_from_its_new_port() {
+    enter_new_namespaces();
+    let (trunk, _guest) = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
+    let (gateway, client) = Gateway::start_default();
+    let mac = text(test_mac(9));
+
+    add(&client, entry(&mac, "t1", Some(10))).unwrap();
+    add(&client, entry(&mac, "a1", None)).unwrap();
+
+    trunk.expect_where(|frame| frame[6..12] == test_mac(9) && frame[12..14] == [0x80, 0x35]);
+    gateway.stop();
+}
+
+#[test]
 fn flush_removes_only_learned_macs_in_its_scope() {
     use v1::flush_macs_request::Scope;
     enter_new_namespaces();

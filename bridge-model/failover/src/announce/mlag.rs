@@ -9,8 +9,10 @@ use std::time::Duration;
 use bridge_model::topology::{Lag, Topology};
 use bridge_model::types::Name;
 
-use crate::gateway::{Cover, Gateway};
-use crate::{Timing, Vids};
+use crate::gateway::Gateway;
+use crate::probing::Cover;
+use crate::timing::Timing;
+use crate::vids::Vids;
 
 /// The part that another host takes in an MLAG.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bridge_model::topology::{GatewayBridge, Topology};
 use bridge_model::types::Name;
 
-use crate::{Vids, vids};
+use crate::vids::{self, Vids};
 
 /// The VIDs that this host's trunks forward, by interface or LAG.
 pub type TrunkVids = BTreeMap<Name, Vids>;

@@ -227,9 +227,11 @@ impl Segment {
         // A sibling with a lease reopens its VIDs when this host has been silent for the hold time.
         let recently = context.now.saturating_sub(context.hold_time() / 2);
         let hears_this_host = |host| self.runs_of(host).any(|run| run.has_seen(recently));
+        // Without a lease, this host may have missed the assignment that names the holders.
+        let may_reopen =
+            |host: &&Name| !context.facts.has_lease || context.facts.holders.contains(*host);
         if context.standing != Standing::Static
-            && !context.facts.has_lease
-            && !self.layout.siblings.keys().all(hears_this_host)
+            && !self.layout.siblings.keys().filter(may_reopen).all(hears_this_host)
         {
             unsafe_vids.add(&self.relieved);
         }

@@ -26,9 +26,9 @@ pub use self::format::{Claim, Flags, Overlay, Received, Run, Standing};
 use self::segment::Segment;
 use self::site::{Layout, Site};
 pub(crate) use self::transmit::ROUNDS;
-use crate::gateway::Host;
-use crate::probing::Faults;
-use crate::{Timing, Vids};
+use crate::host::{Faults, Host};
+use crate::timing::Timing;
+use crate::vids::Vids;
 
 /// The path on which a claim arrived.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -81,6 +81,8 @@ pub(crate) struct Facts {
     pub(crate) leased: Option<Vids>,
     /// A majority of the arbiters acknowledges this host.
     pub(crate) has_lease: bool,
+    /// The DFs and backups of the assignment that are not fenced.
+    pub(crate) holders: BTreeSet<Name>,
     /// The assignment is the last one, after which the static election resumes.
     pub(crate) are_leases_ending: bool,
     pub(crate) unusable: BTreeSet<Name>,
@@ -318,7 +320,7 @@ impl Claims {
         self.segments.keys().any(|segment| self.is_shared(segment))
     }
 
-    pub(crate) fn is_shared(&self, segment: &Name) -> bool {
+    fn is_shared(&self, segment: &Name) -> bool {
         self.segments.get(segment).is_some_and(|segment| !segment.layout.shared.is_empty())
     }
 

@@ -11,7 +11,7 @@ use bridge_model::topology::{LinkKey, Topology, VlanSet};
 use bridge_model::types::{Name, VlanId};
 
 use super::{Claim, Overlay};
-use crate::gateway::{Host, is_connected};
+use crate::host::{Host, is_connected};
 
 /// The site configuration from which the newest tables were compiled. Used to look up VTEP addresses and VNIs.
 #[derive(Debug)]

@@ -7,9 +7,10 @@ use bridge_model::topology::{ControlPlane, GatewayBridge, RedundancyMode, TrunkP
 use bridge_model::types::{InterfaceId, Name};
 
 use super::{LegState, TrunkReport, TrunkReports};
-use crate::Vids;
-use crate::gateway::{DeadlineSlot, Host, is_connected};
+use crate::gateway::DeadlineSlot;
+use crate::host::{Host, is_connected};
 use crate::probing::Continuity;
+use crate::vids::Vids;
 
 /// The state of a host's workers.
 #[derive(Clone, Copy, Debug)]

@@ -3,12 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bridge_model::replicated::{Cause, Replicated};
-use bridge_model::topology::{Topology, TrunkPort};
+use bridge_model::topology::TrunkPort;
 use bridge_model::types::Name;
 
 use super::TrunkReports;
+use crate::host::trunk_hosts;
 use crate::member::Overview;
-use crate::{Vids, spof};
+use crate::spof;
+use crate::vids::Vids;
 
 /// The hosts that one member knows to be running, each with the VLANs that it forwards, if those are known.
 ///
@@ -117,10 +119,4 @@ fn may_run_unheard(state: &Replicated, observer: &Name, host: &Name) -> bool {
     state.is_standalone()
         && !hears_claims()
         && state.history.records().all(|record| record.cause != Cause::Restored)
-}
-
-/// The hosts that have a trunk.
-pub fn trunk_hosts(site: &Topology) -> BTreeSet<&Name> {
-    let links = site.trunks.values().flat_map(|trunk| site.links_of_trunk(trunk));
-    links.map(|link| &link.host).collect()
 }

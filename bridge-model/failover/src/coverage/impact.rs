@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use bridge_model::catalog::condition::Reason;
 use bridge_model::types::Name;
 
-use super::{Coverage, Leg, LegState, VlanState, VlanVerdict, trunk_hosts};
-use crate::gateway::Host;
+use super::{Coverage, Leg, LegState, VlanState, VlanVerdict};
+use crate::host::Host;
+use crate::host::trunk_hosts;
 
 /// The object of an error.
 #[derive(Clone, Copy, Debug)]

@@ -25,13 +25,14 @@ use bridge_model::topology::Topology;
 use bridge_model::types::{Name, VlanId, Vni};
 
 pub use self::data_plane::DataPlane;
-pub use self::evidence::{Evidence, MemberReport, Observer, Sightings, trunk_hosts};
+pub use self::evidence::{Evidence, MemberReport, Observer, Sightings};
 pub use self::far_side::FarSide;
 pub use self::impact::{Impact, Reachability, Subject};
 pub use self::leg::{Leg, LegState, TrunkReport, TrunkReports};
 pub use self::verdict::{VlanState, VlanVerdict};
 pub use self::wording::VlanCondition;
-use crate::{Timing, Vids, vids};
+use crate::timing::Timing;
+use crate::vids::{self, Vids};
 
 /// Maximum age of a member's forwarding report; older reports are ignored. Members report every second.
 pub const FRESH: Duration = Duration::from_millis(2500);

@@ -11,7 +11,7 @@ use bridge_model::topology::VlanSet;
 use bridge_model::types::{InterfaceId, MacAddr};
 
 use super::*;
-use crate::gateway::Host;
+use crate::host::Host;
 
 /// A site in which both hosts carry VLANs 10 and 20, and only `a` carries VLAN 30. The bridge of VLAN 40 is down, and
 /// no trunk carries VLAN 50.

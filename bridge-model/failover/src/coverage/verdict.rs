@@ -88,6 +88,12 @@ impl VlanVerdict {
         self.has_trunk_among(|leg| leg.is_available() && leg.host != *host)
     }
 
+    /// The other hosts' legs that would take the VLANs which pass on `host`.
+    pub fn successors<'a>(&'a self, host: &'a Name) -> impl Iterator<Item = &'a Leg> + Clone {
+        let passes = self.legs_on(host).any(Leg::passes);
+        self.legs.iter().filter(move |leg| passes && leg.is_available() && leg.host != *host)
+    }
+
     /// Whether frames would pass the gateway, but have nowhere to go.
     pub fn leads_nowhere(&self) -> bool {
         self.state.passes() && self.far_side == FarSide::Nowhere

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use super::{Action, Gateway, Host};
-use crate::{Vids, vids};
+use crate::vids::{self, Vids};
 
 /// One round of announcements.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

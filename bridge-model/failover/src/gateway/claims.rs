@@ -6,9 +6,9 @@ use std::time::Duration;
 use bridge_model::compile::Basis;
 use bridge_model::types::Name;
 
-use super::{Action, Gateway, Reach};
-use crate::Vids;
-use crate::claims::{Claims, Facts, Received, Source};
+use super::{Effect, Gateway, Reach};
+use crate::claims::{Claims, Facts, Outgoing, Received, Source};
+use crate::vids::Vids;
 
 impl Gateway {
     /// Returns the claims state machine, with this host's claims and those received from others.
@@ -36,18 +36,23 @@ impl Gateway {
         self.claims.due().map(|due| due.saturating_sub(self.now))
     }
 
-    pub(super) fn poll_claims(&mut self, now: Duration, received: &[(Source, Received)]) {
+    /// Takes a step of the claims thread: on every arrival, and when a poll [is due](Claims::due). Returns the claims to
+    /// seal and send.
+    #[must_use]
+    pub fn poll_claims(&mut self, now: Duration, received: &[(Source, Received)]) -> Vec<Outgoing> {
+        self.now = now;
+        let mut outgoing = Vec::new();
         if !received.is_empty() || self.claims.due().is_some_and(|due| due <= now) {
-            let outgoing = self.claims.poll(now, &self.facts(now), received);
+            outgoing = self.claims.poll(now, &self.facts(now), received);
             if self.bases().any(|basis| basis == Basis::Claim) {
                 self.set_deadlines(now);
             }
-            self.actions.extend(outgoing.into_iter().map(|one| Action::SendClaim(Box::new(one))));
         }
         if self.claims.take_changed() {
             self.needs_compile = true;
-            self.actions.push(Action::Wake);
+            self.effects.push(Effect::Wake);
         }
+        outgoing
     }
 
     fn facts(&self, now: Duration) -> Facts {
@@ -56,11 +61,15 @@ impl Gateway {
         let age = now.saturating_sub(self.overview_at);
         let members = self.overview.view.iter();
         let heard = members.filter(|(_, view)| view.silence + age < recent && !view.flags.draining);
+        let groups = self.assignments.iter().flat_map(|known| known.vlan_groups());
+        let holders = groups.flat_map(|group| group.pair.holders());
+        let holders = holders.filter(|member| !self.fenced.contains(member));
         Facts {
+            holders: holders.filter_map(|member| self.hosts.get(&member)).cloned().collect(),
             leased: self.standby.has_leases().then(|| self.leased()),
             has_lease: self.has_arbiters() && self.overview.lease.is_some() && age < recent,
             are_leases_ending: self.assignments.is_some() && !self.has_arbiters(),
-            unusable: self.uplink.unusable.clone(),
+            unusable: self.uplink.unusable().clone(),
             trunk_faults: self.trunk_faults.clone(),
             has_underlay: self.uplink.reach == Reach::Answered,
             is_underlay_silent: self.is_underlay_silent(),

@@ -10,8 +10,8 @@ use bridge_model::topology::{Pseudowire, RedundancyMode, VlanSet};
 use bridge_model::types::{InterfaceId, Name};
 
 use super::eligibility::is_usable;
-use super::{Action, Gateway, Host};
-use crate::{Vids, vids};
+use super::{Effect, Gateway, Host};
+use crate::vids::{self, Vids};
 
 /// The deadline of VIDs that need no lease.
 pub const NEVER: Duration = Duration::MAX;
@@ -149,6 +149,6 @@ impl Gateway {
             }
         }
         self.slots.clone_from(&slots);
-        self.actions.push(Action::Deadlines(slots));
+        self.effects.push(Effect::Deadlines(slots));
     }
 }

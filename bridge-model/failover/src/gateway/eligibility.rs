@@ -4,15 +4,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use bridge_model::catalog::reason::DropReason;
 use bridge_model::compile::Link;
 use bridge_model::replicated::NodeId;
-use bridge_model::topology::{Binding, TrunkPort};
+use bridge_model::topology::TrunkPort;
 use bridge_model::types::Name;
 
-use super::{Action, Gateway, Host};
+use super::Gateway;
+use crate::host::{Host, is_connected};
 use crate::member::Order;
-use crate::{Timing, Vids};
+use crate::timing::Timing;
+use crate::vids::Vids;
 
 /// The most that one pause between two checks of the underlay adds to its silence. A stalled host asks nothing, so it
 /// cannot miss an answer.
@@ -83,6 +84,16 @@ pub enum LagHold {
     Isolated,
 }
 
+/// Whether a host leaves forwarding to the other gateways.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[must_use]
+pub struct Isolation {
+    /// Down while the host is isolated.
+    pub link: Link,
+    /// Why the host's links stay out of shared LAGs.
+    pub hold: Option<LagHold>,
+}
+
 #[derive(Debug)]
 pub(super) struct Uplink {
     started: Duration,
@@ -97,26 +108,28 @@ pub(super) struct Uplink {
     replaceable_since: Option<Duration>,
     /// The segments on which this host has a trunk.
     segments: BTreeSet<Name>,
-    /// The segments that this host cannot use.
-    pub(super) unusable: BTreeSet<Name>,
+    /// The segments on which this host has no working trunk.
+    without_trunk: BTreeSet<Name>,
     /// Since when this host has been isolated and no other gateway could use its segment.
     all_unusable_since: Option<Duration>,
     /// The time allowed for gateways with lower IDs to resume forwarding has passed.
     is_overdue: bool,
-    hold: Option<LagHold>,
-    /// The detected state: down while the host is isolated.
-    detected: Link,
-    /// The isolation state that has been reported to other members.
-    pub(super) in_effect: Link,
+    /// Down while the host is isolated.
+    pub(super) link: Link,
 }
 
 impl Uplink {
-    const fn works(&self) -> bool {
-        self.lost_since.is_none() && self.silent_for.is_zero()
+    /// Whether nothing speaks against frames passing the underlay.
+    fn works(&self) -> bool {
+        self.lost_since.is_none() && self.reach != Reach::Silent
     }
 
-    pub(super) const fn new(started: Duration) -> Self {
-        let (detected, in_effect) = (Link::Up, Link::Up);
+    /// The segments that this host cannot use.
+    pub(super) fn unusable(&self) -> &BTreeSet<Name> {
+        if self.link == Link::Up { &self.without_trunk } else { &self.segments }
+    }
+
+    pub(super) fn new(started: Duration, host: Host<'_>) -> Self {
         Self {
             started,
             has_reached_peer: false,
@@ -125,13 +138,11 @@ impl Uplink {
             checked: started,
             silent_for: Duration::ZERO,
             replaceable_since: None,
-            segments: BTreeSet::new(),
-            unusable: BTreeSet::new(),
+            segments: unusable(host, Link::Down),
+            without_trunk: BTreeSet::new(),
             all_unusable_since: None,
             is_overdue: false,
-            hold: None,
-            detected,
-            in_effect,
+            link: Link::Up,
         }
     }
 }
@@ -140,7 +151,7 @@ impl Gateway {
     /// Whether this host is isolated because it has lost its underlay.
     pub fn is_cut_off(&self) -> bool {
         let has_lost_underlay = self.uplink.lost_since.is_some() || self.is_underlay_silent();
-        self.uplink.detected == Link::Down && has_lost_underlay
+        self.uplink.link == Link::Down && has_lost_underlay
     }
 
     /// Whether the underlay is silent by a fault at this host: it has carrier, and a sibling got answers meanwhile.
@@ -150,12 +161,18 @@ impl Gateway {
 
     pub(super) fn report_unusable(&mut self, host: Host<'_>) {
         self.uplink.segments = unusable(host, Link::Down);
-        self.uplink.unusable = unusable(host, self.uplink.in_effect);
-        self.claims.invalidate();
-        self.send_order(Order::Unusable(self.uplink.unusable.clone()));
+        self.uplink.without_trunk = unusable(host, Link::Up);
+        self.order_unusable();
     }
 
-    pub(super) fn follow_underlay(&mut self, now: Duration, underlay: Underlay<'_>) {
+    fn order_unusable(&mut self) {
+        self.claims.invalidate();
+        self.send_order(Order::Unusable(self.uplink.unusable().clone()));
+    }
+
+    /// Takes a step of the protocol thread, which has checked the underlay's carrier and peers.
+    pub fn follow_underlay(&mut self, now: Duration, underlay: Underlay<'_>) -> Isolation {
+        self.now = now;
         let Underlay { carrier, peers, is_answered, reach, controller } = underlay;
         let had_underlay = self.uplink.works();
         self.update_resume_timer(now);
@@ -185,17 +202,16 @@ impl Gateway {
             (!uplink.has_reached_peer && !peers.is_empty()).then_some(LagHold::Starting)
         };
         let link = if is_isolated || yields { Link::Down } else { Link::Up };
-        if std::mem::replace(&mut uplink.detected, link) != link {
-            self.actions.push(Action::Uplink(link));
+        if std::mem::replace(&mut uplink.link, link) != link {
+            self.order_unusable();
         }
-        if std::mem::replace(&mut uplink.hold, hold) != hold {
-            self.actions.push(Action::HoldLags(hold));
-        }
-        if self.uplink.works() && !had_underlay {
-            // Announcements of this host's VMs were lost meanwhile, and without BFD no tunnel comes up to repeat them.
+        if self.uplink.works() && !had_underlay && self.claims.has_siblings() {
+            // Announcements to gateways and VTEPs were lost meanwhile, and without BFD no tunnel comes up to repeat them.
             let elsewhere = self.unannounced.clone();
+            self.note_closed(&self.open_vids(|_| true));
             self.announce_moved(now, &Vids::new(), &elsewhere);
         }
+        Isolation { link, hold }
     }
 
     /// Times the silence of the underlay against the siblings' claims. Silence alone proves nothing, because the peers
@@ -216,7 +232,7 @@ impl Gateway {
     /// Whether this host leaves forwarding to a sibling because its own underlay is silent. A host that has stepped
     /// back does not return when that sibling falls silent too.
     fn has_better_sibling(&self, now: Duration) -> bool {
-        let has_stepped_back = self.uplink.detected == Link::Down;
+        let has_stepped_back = self.uplink.link == Link::Down;
         let mut siblings = self.claims.of_siblings(now).map(|claim| claim.flags);
         self.is_underlay_silent()
             && siblings.any(|one| !one.has_resigned && (one.has_underlay || has_stepped_back))
@@ -255,7 +271,7 @@ impl Gateway {
     /// Tracks whether the gateways with lower IDs are overdue to resume. Heartbeats do not say why a gateway cannot use
     /// a segment, so one that does not resume in time is assumed to have lost its trunk.
     fn update_resume_timer(&mut self, now: Duration) {
-        let are_all_unusable = self.uplink.in_effect == Link::Down
+        let are_all_unusable = self.uplink.link == Link::Down
             && !self.other_gateways().iter().any(|part| self.can_use(part));
         let since = are_all_unusable.then(|| self.uplink.all_unusable_since.unwrap_or(now));
         self.uplink.is_overdue = since.is_some_and(|since| {
@@ -268,7 +284,7 @@ impl Gateway {
 
     fn keeps_forwarding(&self, part @ (gateway, _): &(NodeId, u16)) -> bool {
         // If all gateways have yielded to each other, the one with the lowest ID resumes.
-        let resumes = self.uplink.in_effect == Link::Down && Some(*gateway) < self.me();
+        let resumes = self.uplink.link == Link::Down && Some(*gateway) < self.me();
         (self.can_use(part) || resumes && !self.uplink.is_overdue && self.is_alive(*gateway))
             && !self.has_silent_underlay(*gateway)
     }
@@ -305,7 +321,7 @@ impl Gateway {
         self.uplink.replaceable_since = since;
         let position = 1 + others.iter().filter(|other| Some(**other) > self.me()).count();
         let wait = self.timing().underlay_lost() * u32::try_from(position).unwrap_or(u32::MAX);
-        since.is_some_and(|since| self.uplink.detected == Link::Down || now >= since + wait)
+        since.is_some_and(|since| self.uplink.link == Link::Down || now >= since + wait)
     }
 
     /// Whether this host should leave forwarding to the other gateways, given that it has `lost` all its peers.
@@ -347,17 +363,4 @@ pub(super) fn unusable(host: Host<'_>, uplink: Link) -> BTreeSet<Name> {
 /// Whether a trunk is connected and not withdrawn.
 pub(super) fn is_usable(host: Host<'_>, trunk: &TrunkPort) -> bool {
     is_connected(host, trunk) && !host.view.withdrawn_trunks.contains(&trunk.name)
-}
-
-/// Whether a trunk is up, has carrier on this host, and is not err-disabled as a whole by BPDU guard or root guard.
-pub(crate) fn is_connected(Host { topology, view }: Host<'_>, trunk: &TrunkPort) -> bool {
-    let has_carrier = |link: &Binding| {
-        let interface = view.interface_id(&link.interface).and_then(|id| view.interface(id));
-        link.host == view.host && interface.is_some_and(|one| one.link == Link::Up)
-    };
-    let blocked = view.blocked.get(&trunk.name).and_then(|port_blocks| port_blocks.port);
-    trunk.admin.is_up()
-        && topology.links_of_trunk(trunk).iter().any(has_carrier)
-        && topology.lag_of_trunk(trunk).is_none_or(|lag| view.lags_up.contains(&lag.name))
-        && blocked != Some(DropReason::GuardShut)
 }

@@ -8,9 +8,9 @@ use bridge_model::replicated::NodeId;
 use bridge_model::topology::{Topology, TrunkPort};
 use bridge_model::types::{Name, VlanId};
 
-use super::{Action, Gateway, Host, NEVER};
-use crate::coverage::trunk_hosts;
-use crate::{Vids, vids};
+use super::{Gateway, Host, NEVER};
+use crate::host::trunk_hosts;
+use crate::vids::{self, Vids};
 
 /// The fail-over inputs of the next compile.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,7 +56,11 @@ impl Gateway {
         Some(Leases { open, ..leases })
     }
 
-    pub(super) fn compile(&mut self, now: Duration, Host { topology, view }: Host<'_>) {
+    pub(super) fn compile(
+        &mut self,
+        now: Duration,
+        Host { topology, view }: Host<'_>,
+    ) -> Option<Change> {
         let fenced = std::mem::take(&mut self.newly_fenced);
         let fenced: Vec<Name> = self.names(&fenced).collect();
         let widened = self.standby.widened(view.leases.as_ref());
@@ -68,7 +72,7 @@ impl Gateway {
         let is_same =
             (&leases, &passed_over, &verdicts) == (&view.leases, &view.passed_over, &view.verdicts);
         if is_same && fenced.is_empty() && !self.is_marker_due {
-            return;
+            return None;
         }
         let is_replaceable = leases.as_ref().is_some_and(|new| self.is_replaceable(new, topology));
         self.is_irreplaceable &= !is_replaceable;
@@ -85,24 +89,23 @@ impl Gateway {
         let lost = lost.map(|(_, new)| vids::of_groups(&new.assignments, |_, _| true));
         let mut lost = lost.unwrap_or_default();
         let [before, after] =
-            [&view.verdicts, &verdicts].map(|one| self.adopted_by_siblings(one.as_ref()));
+            [&view.verdicts, &verdicts].map(|one| self.adopted_elsewhere(one.as_ref()));
         vids::add(&mut lost, &vids::without(&after, &before));
         // A VID may also return to the host that is entitled to it, which adopts nothing.
         if let Some(running) = &view.verdicts {
             vids::add(&mut lost, &self.claims.closing(running));
         }
-        let change = Change { leases, passed_over, verdicts, fenced, successors, needs_lease };
-        self.actions.push(Action::Compile(Box::new(change)));
         self.announce_moved(now, &Vids::new(), &lost);
+        Some(Change { leases, passed_over, verdicts, fenced, successors, needs_lease })
     }
 
-    /// Returns the VIDs that siblings have adopted. This host must announce its VMs on those VIDs, because the adopter
-    /// may lack the cluster's MACs, and the adopter's recent-MAC list excludes VMs on other gateways.
-    fn adopted_by_siblings(&self, verdicts: Option<&Verdicts>) -> Vids {
+    /// Returns the VIDs that other hosts have adopted. This host must announce its VMs on those VIDs, because the
+    /// adopter may have restarted while it cannot reach the cluster.
+    fn adopted_elsewhere(&self, verdicts: Option<&Verdicts>) -> Vids {
         let mut adopted = Vids::new();
         for (segment, verdict) in verdicts.into_iter().flatten() {
             for (host, vids) in &verdict.adopted {
-                if *host != self.host && self.claims.is_shared(segment) {
+                if *host != self.host {
                     adopted.entry(segment.clone()).or_default().add(vids);
                 }
             }

@@ -1,8 +1,20 @@
 //! The gateway state machine: which VIDs a host forwards, until when, and which MACs it announces.
 //!
 //! A lease ends by time alone: workers compare their clock with a deadline. A fail-over activates standby entries of
-//! the running tables; any other start of forwarding needs new tables. The machine only returns actions, so the
-//! heartbeat and takeover threads, which share it with the control and protocol threads, never wait for a compile.
+//! the running tables; any other start of forwarding needs new tables.
+//!
+//! Several threads share the machine. Each has its own entry, whose result is all that this thread has to do:
+//!
+//! | thread | entry | result |
+//! |---|---|---|
+//! | control | [`Gateway::control`] | what to compile, and [`Action`]s |
+//! | takeover | [`Gateway::take_over`] | the standby entries to put in force, and [`Action`]s |
+//! | protocol | [`Gateway::follow_underlay`] | the [`Isolation`] of the host |
+//! | claims | [`Gateway::poll_claims`] | the claims to send |
+//! | the one that stops the process | [`Gateway::stop`] | when to [`Exit`] |
+//! | any | [`Gateway::handle`] | none |
+//!
+//! After any of them, the caller performs the [effects](Gateway::take_effects).
 
 mod announcements;
 mod claims;
@@ -19,39 +31,29 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::assignment::{Assignments, Generation};
-use bridge_model::compile::{FailedOver, HostView, LeaseId, Leases, Link};
+use bridge_model::compile::{FailedOver, LeaseId, Leases};
 use bridge_model::replicated::NodeId;
-use bridge_model::topology::Topology;
 use bridge_model::types::{Epoch, Name};
 
-use crate::claims::{Claims, Outgoing, Received, Run, Setting, Source};
+use crate::claims::{Claims, Run, Setting};
+use crate::host::{Faults, Host};
 use crate::lease::{Readiness, Succession};
 use crate::member::{Order, Overview, Report};
-use crate::probing::Faults;
 use crate::switchover::Unforwarded;
-use crate::{Timing, Vids};
+use crate::timing::Timing;
+use crate::vids::Vids;
 
 use self::deadlines::TrunkRows;
 
 pub use announcements::Round;
 pub use deadlines::{DeadlineSlot, NEVER};
-pub(crate) use eligibility::is_connected;
-pub use eligibility::{LagHold, Peer, Reach, Underlay};
+pub use eligibility::{Isolation, LagHold, Peer, Reach, Underlay};
 pub use forwarding::Change;
-pub use peers::Cover;
 pub use standby::Progress;
+pub use switchover::Exit;
 pub use takeover::Takeover;
 
-/// The inputs from which a host's tables are compiled.
-#[derive(Clone, Copy, Debug)]
-pub struct Host<'a> {
-    /// The site configuration.
-    pub topology: &'a Topology,
-    /// The host's links and leases.
-    pub view: &'a HostView,
-}
-
-/// An input to the [`Gateway`].
+/// An input that any thread may pass to [`Gateway::handle`].
 #[derive(Debug)]
 pub enum Event<'a> {
     /// The heartbeat thread has started and accepts orders.
@@ -60,28 +62,10 @@ pub enum Event<'a> {
     Report(Report),
     /// A site is about to be installed, with these members and assignments.
     Site(BTreeMap<NodeId, Name>, Option<Arc<Assignments>>),
-    /// The control thread polls for pending changes that need a compile.
-    Poll,
-    /// The control thread has checked the workers, which it does while the gateway [waits](Gateway::is_waiting).
-    Workers {
-        /// The current site and host view.
-        host: Host<'a>,
-        /// All workers have emptied their queues since [`Action::MarkQueues`].
-        have_emptied_queues: bool,
-    },
-    /// The takeover thread has checked the workers, which it does when woken and [during a
-    /// fail-over](Gateway::is_failing_over).
-    Standby(Progress),
     /// These tables are about to be published, with [some standby entries](Gateway::failed_over) in force.
     Publishing(Epoch, Host<'a>),
-    /// Every worker runs these tables, which were compiled with these leases.
-    Running(Epoch, Option<&'a Leases>),
     /// A link has gone down or come up.
     Links(Host<'a>),
-    /// The protocol thread has checked the underlay's carrier and peers.
-    Underlay(Underlay<'a>),
-    /// The control thread has received [`Action::Uplink`].
-    Uplink(Link, Host<'a>),
     /// The tunnel to a gateway that [may forward these VIDs](crate::announce::vids_of_peer) is up again.
     TunnelUp(Vids),
     /// The newest tables forward these VIDs on a different trunk, or on one whose frames did not reach the switch
@@ -89,37 +73,47 @@ pub enum Event<'a> {
     Rerouted(Vids),
     /// The continuity checks find these faults now.
     TrunkFaults(Faults),
-    /// The control thread checks whether announcements are due.
-    Announce,
     /// The last announcement round takes this long to send.
     Announced(Duration),
     /// The switchover relay has received these frames and has not forwarded them.
     NotForwarded(Vec<Unforwarded>),
-    /// The claims thread polls with the claims that it has received: on every arrival, and when a poll [is
-    /// due](Claims::due).
-    Claims(&'a [(Source, Received)]),
     /// A setting of the claims has changed.
     Set(Setting),
-    /// The process is to stop. This is repeated until [`Action::Exit`].
-    Stop,
 }
 
-/// An action that the caller must perform. Actions are performed in the order returned.
+/// A step of the control thread, for [`Gateway::control`].
+#[derive(Clone, Copy, Debug)]
+pub enum Step<'a> {
+    /// Poll for pending changes that need a compile.
+    Poll,
+    /// The workers have been checked, as they must be while the gateway [waits](Gateway::is_waiting).
+    Workers {
+        /// The current site and host view.
+        host: Host<'a>,
+        /// All workers have emptied their queues since [`Action::MarkQueues`].
+        have_emptied_queues: bool,
+    },
+    /// Every worker runs these tables, which were compiled with these leases.
+    Running(Epoch, Option<&'a Leases>),
+    /// Check whether announcements are due.
+    Announce,
+}
+
+/// What the control thread or the takeover thread has to do.
+#[derive(Debug, PartialEq, Eq)]
+#[must_use]
+pub struct Work<T> {
+    /// The tables to publish, before the actions.
+    pub tables: Option<T>,
+    pub actions: Vec<Action>,
+}
+
+/// An action of the control thread or the takeover thread. Actions are performed in the order returned.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Store these deadlines for the workers, before any other event is handled.
-    Deadlines(BTreeMap<DeadlineSlot, Duration>),
-    /// Send an order to the heartbeat thread.
-    SendOrder(Order),
-    /// Wake the takeover thread and the control thread.
-    Wake,
     /// Record each worker's position in its queues, to detect when they have drained. Frames that another host has
     /// forwarded may still be queued, and must not leave on a trunk that is about to open.
     MarkQueues,
-    /// Publish the newest tables again, with these standby entries in force.
-    FailOver(FailedOver),
-    /// Compile and publish new tables.
-    Compile(Box<Change>),
     /// Record a takeover.
     TookOver(Box<Takeover>),
     /// Have workers start watching for duplicate frames, and for frames addressed to announced MACs.
@@ -128,19 +122,17 @@ pub enum Action {
     Announce(Round),
     /// Add the workers' observations to the takeover records, and end the watch.
     EndWatch,
-    /// Notify the control thread that the host is isolated (`Down`) or is no longer isolated (`Up`).
-    Uplink(Link),
-    /// Keep this host's links out of shared LAGs for the given reason, or let them join if `None`.
-    HoldLags(Option<LagHold>),
-    /// Seal and send a claim.
-    SendClaim(Box<Outgoing>),
-    /// Stop the process, after [`Setting::Leaving`].
-    Exit {
-        /// The delay before the exit.
-        after: Duration,
-        /// False if no other host took over in time.
-        is_handed_over: bool,
-    },
+}
+
+/// A consequence that any entry can have. It never blocks, so every thread performs its own.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Effect {
+    /// Store these deadlines for the workers, before the machine is entered again.
+    Deadlines(BTreeMap<DeadlineSlot, Duration>),
+    /// Send an order to the heartbeat thread.
+    SendOrder(Order),
+    /// Wake the takeover thread and the control thread.
+    Wake,
 }
 
 /// State machine that decides which VIDs this host forwards and until when. Times are on the workers' clock.
@@ -205,7 +197,9 @@ pub struct Gateway {
     watch: Option<announcements::Watch>,
     /// When each [late round](Round::is_late) is due, and its VIDs.
     late_rounds: Vec<(Duration, Vids)>,
+    /// Actions that arise on another thread wait here for the next [`Work`].
     actions: Vec<Action>,
+    effects: Vec<Effect>,
 }
 
 impl Gateway {
@@ -242,7 +236,7 @@ impl Gateway {
             static_from: None,
             waiting_since: None,
             standby: standby::Standby::new(view.leases.clone()),
-            uplink: eligibility::Uplink::new(now),
+            uplink: eligibility::Uplink::new(now, host),
             switchover: None,
             is_switchover_disturbed: false,
             stopping: None,
@@ -250,6 +244,7 @@ impl Gateway {
             watch: None,
             late_rounds: Vec::new(),
             actions: Vec::new(),
+            effects: Vec::new(),
         }
     }
 
@@ -260,8 +255,8 @@ impl Gateway {
         self
     }
 
-    /// Handles an event and returns the actions to perform.
-    pub fn handle(&mut self, now: Duration, event: Event<'_>) -> Vec<Action> {
+    /// Handles an event.
+    pub fn handle(&mut self, now: Duration, event: Event<'_>) {
         self.now = now;
         match event {
             Event::Attached => {
@@ -280,19 +275,6 @@ impl Gateway {
                     (self.hosts, self.needs_compile) = (hosts, true);
                 }
             }
-            Event::Poll => self.poll(now),
-            Event::Workers { host, have_emptied_queues } => {
-                let Some(since) = self.waiting_since else { return Vec::new() };
-                let waited = now.saturating_sub(since);
-                self.switchover.take_if(|switchover| !switchover.has_links(host.topology));
-                if (have_emptied_queues || waited >= Timing::WORKER_STALLED + self.timing().slack)
-                    && self.may_compile(now, host.view.leases.as_ref(), waited)
-                {
-                    self.waiting_since = None;
-                    self.compile(now, host);
-                }
-            }
-            Event::Standby(progress) => self.fail_over(now, progress),
             Event::Publishing(tables, host) => {
                 self.is_quiescent = false;
                 self.is_marker_due = !self.restart_needs_lease
@@ -309,38 +291,72 @@ impl Gateway {
                 self.note_published(host);
                 self.report_unusable(host);
             }
-            Event::Running(tables, leases) => {
-                self.is_quiescent = true;
-                self.rows.retain(|older, _| *older >= tables);
-                self.set_deadlines(now);
-                self.claims.retire_tables();
-                // Store the restart marker before reporting the generation as applied, because a backup is assigned as
-                // soon as this host claims the generation.
-                if let Some(leases) = leases.filter(|_| !self.is_marker_due) {
-                    self.send_order(Order::Applied(leases.assignments.generation()));
-                    self.record_takeovers(now, leases);
-                }
-            }
             Event::Links(host) => self.report_unusable(host),
-            Event::Underlay(underlay) => self.follow_underlay(now, underlay),
-            Event::Uplink(link, host) => {
-                self.uplink.in_effect = link;
-                self.report_unusable(host);
-            }
             Event::TunnelUp(vids) => self.announce_moved(now, &Vids::new(), &vids),
             Event::Rerouted(vids) => self.note_closed(&vids),
             Event::TrunkFaults(faults) => {
                 (self.trunk_faults, self.trunk_faults_at) = (faults, now);
                 self.claims.invalidate();
             }
-            Event::Announce => self.announce(now),
             Event::Announced(time) => self.allow_for_sending(time),
             Event::NotForwarded(frames) => self.send_digests(&frames),
-            Event::Claims(received) => self.poll_claims(now, received),
             Event::Set(setting) => self.claims.set(now, setting),
-            Event::Stop => self.stop(now),
         }
-        std::mem::take(&mut self.actions)
+    }
+
+    /// Takes a step of the control thread. Its tables have to be compiled.
+    pub fn control(&mut self, now: Duration, step: Step<'_>) -> Work<Change> {
+        self.now = now;
+        let mut tables = None;
+        match step {
+            Step::Poll => self.poll(now),
+            Step::Workers { host, have_emptied_queues } => {
+                tables = self.compile_when_due(now, host, have_emptied_queues);
+            }
+            Step::Running(tables, leases) => self.run_tables(now, tables, leases),
+            Step::Announce => self.announce(now),
+        }
+        Work { tables, actions: std::mem::take(&mut self.actions) }
+    }
+
+    /// Takes a step of the takeover thread, which it does when woken and [during a fail-over](Self::is_failing_over).
+    /// Its tables are the newest ones, with these standby entries in force.
+    pub fn take_over(&mut self, now: Duration, progress: Progress) -> Work<FailedOver> {
+        self.now = now;
+        Work { tables: self.fail_over(now, progress), actions: std::mem::take(&mut self.actions) }
+    }
+
+    /// Returns the effects of the last entry, in the order in which to perform them.
+    pub fn take_effects(&mut self) -> Vec<Effect> {
+        std::mem::take(&mut self.effects)
+    }
+
+    fn compile_when_due(
+        &mut self,
+        now: Duration,
+        host: Host<'_>,
+        have_emptied_queues: bool,
+    ) -> Option<Change> {
+        let waited = now.saturating_sub(self.waiting_since?);
+        self.switchover.take_if(|switchover| !switchover.has_links(host.topology));
+        let is_due = (have_emptied_queues
+            || waited >= Timing::WORKER_STALLED + self.timing().slack)
+            && self.may_compile(now, host.view.leases.as_ref(), waited);
+        self.waiting_since.take_if(|_| is_due)?;
+        self.compile(now, host)
+    }
+
+    fn run_tables(&mut self, now: Duration, tables: Epoch, leases: Option<&Leases>) {
+        self.is_quiescent = true;
+        self.rows.retain(|older, _| *older >= tables);
+        self.set_deadlines(now);
+        self.claims.retire_tables();
+        // Store the restart marker before reporting the generation as applied, because a backup is assigned as soon as
+        // this host claims the generation.
+        if let Some(leases) = leases.filter(|_| !self.is_marker_due) {
+            self.send_order(Order::Applied(leases.assignments.generation()));
+            self.record_takeovers(now, leases);
+        }
     }
 
     /// The timers of the current assignment or, without one, of the site.
@@ -356,7 +372,7 @@ impl Gateway {
 
     fn send_order(&mut self, order: Order) {
         if self.is_attached {
-            self.actions.push(Action::SendOrder(order));
+            self.effects.push(Effect::SendOrder(order));
         }
     }
 
@@ -417,7 +433,7 @@ impl Gateway {
         }
         self.claims.invalidate();
         self.needs_compile = true;
-        self.actions.push(Action::Wake);
+        self.effects.push(Effect::Wake);
     }
 
     fn have_all_leases_expired(&self, now: Duration) -> bool {

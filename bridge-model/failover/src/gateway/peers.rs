@@ -6,20 +6,25 @@ use bridge_model::lacp::{RemoteLagState, SharedLag};
 use bridge_model::types::Name;
 
 use super::Gateway;
-
-/// Whether a host could forward on a segment in place of a trunk of this one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Cover {
-    /// The host cannot take over.
-    None,
-    /// The host can take over after a new assignment.
-    Possible,
-    /// The host can take over without a new assignment: it is DF or backup on the segment, the site has no arbiters, or
-    /// it is this host.
-    Assigned,
-}
+use crate::probing::{Counters, Cover, PeerState, Prober, Readings};
+use crate::vids::Vids;
 
 impl Gateway {
+    /// Completes the inputs of a round of continuity checks with what the gateway knows.
+    pub fn readings(&self, prober: &Prober, counters: BTreeMap<Name, Counters>) -> Readings {
+        let (claims, mut peers) = (self.peer_claims(), BTreeMap::new());
+        for (trunk, host, segment) in prober.peers() {
+            let claimed = |vids: &Vids| vids.get(segment).cloned().unwrap_or_default();
+            let forwarded = if *host == self.host {
+                claimed(&self.open_vids(|_| true))
+            } else {
+                claims.get(host).map(claimed).unwrap_or_default()
+            };
+            peers.insert(trunk.clone(), PeerState { cover: self.cover(host, segment), forwarded });
+        }
+        Readings { timing: self.claims.timing(), counters, peers }
+    }
+
     /// Whether `host` could take VLANs of `segment` that a trunk of this host gives up.
     pub fn cover(&self, host: &Name, segment: &Name) -> Cover {
         if *host == self.host {

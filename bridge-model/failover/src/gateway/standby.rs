@@ -13,7 +13,7 @@ use bridge_model::replicated::NodeId;
 use bridge_model::types::Epoch;
 
 use super::{Action, Gateway};
-use crate::{Vids, vids};
+use crate::vids::{self, Vids};
 
 /// The workers' progress as seen by the takeover thread.
 #[derive(Clone, Copy, Debug)]
@@ -197,7 +197,7 @@ impl Gateway {
         })
     }
 
-    pub(super) fn fail_over(&mut self, now: Duration, progress: Progress) {
+    pub(super) fn fail_over(&mut self, now: Duration, progress: Progress) -> Option<FailedOver> {
         // The epochs differ while the control thread is publishing newer tables.
         let is_newest = progress.tables == self.standby.tables;
         if is_newest && progress.are_current && std::mem::take(&mut self.standby.is_opening) {
@@ -215,8 +215,9 @@ impl Gateway {
             (self.standby.in_force, self.standby.marked) = (wanted, None);
             self.add_taken_rows();
             self.set_deadlines(now);
-            self.actions.push(Action::FailOver(self.failed_over()));
+            return Some(self.failed_over());
         }
+        None
     }
 
     /// Adds the VLAN groups that standby entries have taken over to the rows of the newest tables.

@@ -16,11 +16,11 @@ use bridge_model::compile::{Basis, Leases};
 use bridge_model::replicated::NodeId;
 use bridge_model::topology::Topology;
 
-use super::{Action, Gateway};
+use super::Gateway;
 use crate::lease::Readiness;
 use crate::member::Order;
 use crate::switchover::{Switch, Unforwarded};
-use crate::{Vids, vids};
+use crate::vids::{self, Vids};
 
 /// A planned switchover: the VIDs that the current assignment moves away from hosts that still work.
 #[derive(Debug)]
@@ -39,6 +39,15 @@ impl Switchover {
     pub(super) fn has_links(&self, site: &Topology) -> bool {
         self.vids.iter().any(|(gateway, vids)| site.index().link_count(gateway, vids) > 0)
     }
+}
+
+/// Permission to stop the process, after [`Setting::Leaving`](crate::claims::Setting::Leaving).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Exit {
+    /// The delay before the exit.
+    pub after: Duration,
+    /// False if no other host took over in time.
+    pub is_handed_over: bool,
 }
 
 /// The state of a shutdown in progress.
@@ -213,20 +222,22 @@ impl Gateway {
         }
     }
 
-    /// Asks other hosts to take over, and lets the process exit once they have.
-    pub(super) fn stop(&mut self, now: Duration) {
+    /// Asks other hosts to take over, and lets the process exit once they have. Repeat it until then.
+    #[must_use]
+    pub fn stop(&mut self, now: Duration) -> Option<Exit> {
+        self.now = now;
         self.send_order(Order::Readiness(Readiness::Draining));
         let (timing, forwards) = (self.timing(), self.forwards_with_backup(now));
         let first = Stopping { deadline: now + timing.switchover_relay(), linger: Duration::ZERO };
         let Stopping { deadline, linger } = self.stopping.unwrap_or(first);
         if forwards && now < deadline {
             self.stopping = Some(Stopping { deadline, linger: timing.switchover_complete() });
-            return;
+            return None;
         }
         let complete =
             self.own_switchover().map_or(now, |one| one.begin + timing.switchover_complete());
         let after = complete.max(now + linger).min(deadline).saturating_sub(now);
-        self.actions.push(Action::Exit { after, is_handed_over: !forwards });
+        Some(Exit { after, is_handed_over: !forwards })
     }
 
     /// Whether workers forward a VID that another host could take.

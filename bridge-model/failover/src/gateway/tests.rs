@@ -1,9 +1,9 @@
 mod siblings;
 
 use bridge_model::assignment::{Arbiters, Assignment, DfPair, DfTable, Incarnation};
-use bridge_model::compile::InterfaceView;
+use bridge_model::compile::{HostView, InterfaceView, Link};
 use bridge_model::site;
-use bridge_model::topology::VlanSet;
+use bridge_model::topology::{Topology, VlanSet};
 use bridge_model::types::{InterfaceId, MacAddr, VlanId};
 
 use super::*;
@@ -68,6 +68,8 @@ struct Bench {
     topology: Topology,
     view: HostView,
     tables: u64,
+    /// The standby entries that the last step of the takeover thread has published.
+    in_force: Option<FailedOver>,
 }
 
 impl Bench {
@@ -79,7 +81,7 @@ impl Bench {
         let first = Host { topology: &topology, view: &HostView { leases, ..view.clone() } };
         let mut gateway = Gateway::new(NOW, Run(1), first);
         gateway.handle(NOW, Event::Attached);
-        Self { gateway, topology, view, tables: 1 }
+        Self { gateway, topology, view, tables: 1, in_force: None }
     }
 
     fn new() -> Self {
@@ -107,8 +109,8 @@ impl Bench {
         self.report(Report::Committed(Some(assignments)));
     }
 
-    fn report(&mut self, report: Report) -> Vec<Action> {
-        self.gateway.handle(NOW, Event::Report(report))
+    fn report(&mut self, report: Report) {
+        self.gateway.handle(NOW, Event::Report(report));
     }
 
     fn set_lease(&mut self, raw: u16, left: Duration) {
@@ -132,14 +134,31 @@ impl Bench {
     fn publish(&mut self) -> Duration {
         self.tables += 1;
         let host = Host { topology: &self.topology, view: &self.view };
-        deadline(&self.gateway.handle(NOW, Event::Publishing(Epoch(self.tables), host)))
+        self.gateway.handle(NOW, Event::Publishing(Epoch(self.tables), host));
+        self.deadline()
+    }
+
+    /// The trunk's newest deadline.
+    fn deadline(&mut self) -> Duration {
+        let newest =
+            self.gateway.take_effects().into_iter().rev().find_map(|effect| match effect {
+                Effect::Deadlines(slots) => Some(slots),
+                _ => None,
+            });
+        newest.unwrap()[&DeadlineSlot::Trunk(InterfaceId(0))]
+    }
+
+    fn control(&mut self, now: Duration, step: Step<'_>) -> Vec<Action> {
+        self.gateway.control(now, step).actions
     }
 
     /// Runs one iteration of the takeover thread.
     fn stand_by(&mut self, have_emptied_queues: bool) -> Vec<Action> {
         let progress =
             Progress { tables: Epoch(self.tables), have_emptied_queues, are_current: true };
-        self.gateway.handle(NOW, Event::Standby(progress))
+        let Work { tables, actions } = self.gateway.take_over(NOW, progress);
+        self.in_force = tables;
+        actions
     }
 
     fn settle(&mut self) {
@@ -152,20 +171,17 @@ impl Bench {
     fn announced(&mut self) -> Vids {
         self.run();
         self.gateway.watch = None;
-        match self.gateway.handle(NOW, Event::Announce).pop() {
+        match self.control(NOW, Step::Announce).pop() {
             Some(Action::Announce(round)) => round.gained,
             _ => Vids::new(),
         }
     }
 
     fn run(&mut self) -> Vec<Action> {
-        self.gateway.handle(NOW, Event::Running(Epoch(self.tables), self.view.leases.as_ref()))
+        self.gateway
+            .control(NOW, Step::Running(Epoch(self.tables), self.view.leases.as_ref()))
+            .actions
     }
-}
-
-fn deadline(actions: &[Action]) -> Duration {
-    let Some(Action::Deadlines(slots)) = actions.first() else { panic!("{actions:?}") };
-    slots[&DeadlineSlot::Trunk(InterfaceId(0))]
 }
 
 #[test]
@@ -206,7 +222,8 @@ fn trunk_deadline_is_the_earliest_lease_end_of_all_running_tables() {
     // A lapsed lease removes nothing from the tables, because it may return at once.
     bench.gateway.lease_ends.clear();
     assert_eq!(bench.compile(), [10, 20]);
-    assert_eq!(deadline(&bench.run()), Duration::ZERO);
+    bench.run();
+    assert_eq!(bench.deadline(), Duration::ZERO);
 }
 
 #[test]
@@ -234,7 +251,7 @@ fn change_reported_during_announcements_is_watched_for_the_full_time() {
         if now == reported {
             bench.gateway.begin_watch(now);
         }
-        let actions = bench.gateway.handle(now, Event::Announce);
+        let actions = bench.control(now, Step::Announce);
         ends.extend((actions.last() == Some(&Action::EndWatch)).then_some(now));
     }
 
@@ -252,11 +269,10 @@ fn case_63_backup_with_lease_and_empty_queues_takes_over_without_compile() {
     bench.set_lease(20, LEASE / 2);
     assert_eq!(bench.stand_by(true), [Action::MarkQueues, Action::BeginWatch]);
     assert_eq!(bench.stand_by(false), []);
-    let actions = bench.stand_by(true);
+    assert_eq!(bench.stand_by(true), []);
 
-    assert_eq!(deadline(&actions), NOW + LEASE / 2);
-    let failed_over = FailedOver { taken: only(20), ..FailedOver::default() };
-    assert_eq!(actions[1..], [Action::FailOver(failed_over)]);
+    assert_eq!(bench.deadline(), NOW + LEASE / 2);
+    assert_eq!(bench.in_force, Some(FailedOver { taken: only(20), ..FailedOver::default() }));
     let round = Round { gained: only(20), ..Round::default() };
     assert!(bench.stand_by(true).contains(&Action::Announce(round)));
     assert!(!bench.gateway.is_failing_over());
@@ -270,7 +286,8 @@ fn standby_takeover_survives_republished_tables_and_ends_with_next_assignment() 
     bench.settle();
 
     bench.publish();
-    assert_eq!(deadline(&bench.run()), NOW + LEASE / 2);
+    bench.run();
+    assert_eq!(bench.deadline(), NOW + LEASE / 2);
     assert_eq!(bench.gateway.failed_over().taken, only(20));
 
     bench.commit(paired(8), Some(paired(7)));
@@ -289,11 +306,11 @@ fn case_67_compile_after_takeover_does_not_restart_announcements() {
     bench.set_lease(20, LEASE);
     bench.settle();
 
-    bench.gateway.handle(NOW, Event::Poll);
+    bench.control(NOW, Step::Poll);
     let host = Host { topology: &bench.topology, view: &bench.view };
-    let actions = bench.gateway.handle(NOW, Event::Workers { host, have_emptied_queues: true });
+    let work = bench.gateway.control(NOW, Step::Workers { host, have_emptied_queues: true });
 
-    assert!(matches!(actions[..], [Action::Compile(_)]), "{actions:?}");
+    assert!(work.tables.is_some() && work.actions.is_empty(), "{work:?}");
     assert_eq!(bench.compile(), [20]);
     bench.publish();
     assert_eq!(bench.announced(), Vids::new());
@@ -331,9 +348,9 @@ fn leased_vlans_stay_forwarded_after_arbiter_removal_until_static_election_resum
     assert_eq!(bench.compile(), [10]);
 
     let later = NOW + Timing::default().last_leases();
-    assert!(bench.gateway.handle(later, Event::Poll).contains(&Action::MarkQueues));
+    assert!(bench.control(later, Step::Poll).contains(&Action::MarkQueues));
     let host = Host { topology: &bench.topology, view: &bench.view };
-    let actions = bench.gateway.handle(later, Event::Workers { host, have_emptied_queues: true });
+    let work = bench.gateway.control(later, Step::Workers { host, have_emptied_queues: true });
     let change = Change {
         leases: None,
         passed_over,
@@ -342,7 +359,7 @@ fn leased_vlans_stay_forwarded_after_arbiter_removal_until_static_election_resum
         successors: Vec::new(),
         needs_lease: false,
     };
-    assert_eq!(actions, [Action::Compile(Box::new(change))]);
+    assert_eq!(work, Work { tables: Some(change), actions: Vec::new() });
 }
 
 #[test]
@@ -353,12 +370,12 @@ fn final_assignment_is_compiled_when_reported_before_the_site_is_installed() {
     let known = Assignments::new(last.clone(), Some(paired(7)));
     bench.report(Report::Committed(Some(Arc::new(known))));
     bench.set_lease(10, LEASE);
-    bench.gateway.handle(NOW, Event::Poll);
+    bench.control(NOW, Step::Poll);
     bench.compile();
 
     bench.install(last, Some(paired(7)));
 
-    assert!(bench.gateway.handle(NOW, Event::Poll).contains(&Action::MarkQueues));
+    assert!(bench.control(NOW, Step::Poll).contains(&Action::MarkQueues));
     assert_eq!(bench.compile(), [10]);
     assert_eq!(bench.view.leases.unwrap().assignments.generation(), Generation(8));
 }
@@ -468,7 +485,7 @@ fn r6_late_round_covers_only_vlans_that_are_still_forwarded() {
         bench.run();
 
         let times = (0..300).map(|steps| NOW + Duration::from_millis(100) * steps);
-        let actions = times.flat_map(|now| bench.gateway.handle(now, Event::Announce));
+        let actions = times.flat_map(|now| bench.control(now, Step::Announce));
         let late: Vec<_> = actions.skip_while(|one| *one != Action::EndWatch).skip(1).collect();
 
         let round = Round { gained: expected, is_late: true, ..Round::default() };
@@ -553,7 +570,7 @@ fn one_gateway_keeps_forwarding_when_all_lose_the_underlay() {
         let mut gateway = with_overview(host, |overview| {
             overview.view.values_mut().for_each(|view| view.unusable = [0].into());
         });
-        gateway.uplink.in_effect = uplink;
+        gateway.uplink.link = uplink;
         gateway.is_isolated([].iter(), Link::Down)
     };
     assert!(!is_isolated("gw-a", Link::Up) && !is_isolated("gw-b", Link::Up), "who notices last");

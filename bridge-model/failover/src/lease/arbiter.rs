@@ -7,8 +7,8 @@ use std::time::Duration;
 use bridge_model::assignment::{Assignment, Assignments, Generation, Incarnation};
 use bridge_model::replicated::NodeId;
 
-use crate::Timing;
 use crate::heartbeat::{Ack, Fence, Heartbeat};
+use crate::timing::Timing;
 
 /// The time at which a member is fenced in an assignment unless a heartbeat arrives first.
 #[derive(Clone, Copy, Debug)]

@@ -12,8 +12,8 @@ use bridge_model::types::Name;
 
 use super::arbiter::Arbiter;
 use super::peers::Peers;
-use crate::Timing;
 use crate::heartbeat::{Ack, Fence};
+use crate::timing::Timing;
 
 /// The end of a lease that has no arbiters: 34 years, longer than any process runs.
 const FOREVER: Duration = Duration::from_secs(1 << 30);

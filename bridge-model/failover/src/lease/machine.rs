@@ -13,9 +13,9 @@ use bridge_model::types::Name;
 use super::arbiter::Arbiter;
 use super::holder::{Evidence, Holder};
 use super::peers::{Freshness, PeerView, Peers};
-use crate::Timing;
 use crate::heartbeat::Coverage;
 use crate::heartbeat::{Ack, Fence, Flags, Heartbeat};
+use crate::timing::Timing;
 
 /// An input to the [`LeaseMachine`].
 #[derive(Clone, Debug)]

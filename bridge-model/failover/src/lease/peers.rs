@@ -7,8 +7,8 @@ use bridge_model::assignment::{Assignment, Generation, Incarnation};
 use bridge_model::lacp::SharedLag;
 use bridge_model::replicated::NodeId;
 
-use crate::Timing;
 use crate::heartbeat::{Fence, Flags, Heartbeat};
+use crate::timing::Timing;
 
 /// Size of the 64-bit anti-replay window: how many sequence numbers a late heartbeat may lag behind the newest.
 const WINDOW: u64 = 64;

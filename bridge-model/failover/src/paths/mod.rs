@@ -14,7 +14,7 @@ use std::time::Duration;
 use bridge_model::replicated::{Member, MemberRole, NodeId};
 use bridge_model::topology::{IpFamily, Topology};
 
-use crate::Timing;
+use crate::timing::Timing;
 pub use duplicates::Duplicates;
 
 /// A path between this member and another.

@@ -22,8 +22,8 @@ use bridge_model::replicated::NodeId;
 use wire::bytes::array;
 use wire::host_message::MAX_LEN;
 
-use crate::Timing;
 use crate::member::Failed;
+use crate::timing::Timing;
 
 /// The first bytes of every notice.
 pub const HEAD: [u8; 5] = *b"SLFN\x01";

@@ -9,13 +9,13 @@ use bridge_model::compile::NameHash;
 use bridge_model::topology::VlanSet;
 use bridge_model::types::{Name, VlanId};
 
+use super::finding::{Damping, Finding};
 use super::hold_down::{BackOff, HoldDown};
-use super::path::{Finding, Intake, Path};
+use super::path::{Intake, Path};
 use super::site::Plan;
 use super::sweep::{self, Sweep};
-use super::{Counters, Fault, Probe, Readings, Report, Sighting, Signal, Stamp};
-use crate::Timing;
-use crate::gateway::Cover;
+use super::{Counters, Cover, Fault, Origin, Probe, Readings, Report, Sighting, Signal, Stamp};
+use crate::timing::Timing;
 
 #[derive(Debug)]
 pub(super) struct Endpoint {
@@ -35,6 +35,7 @@ pub(super) struct Endpoint {
     /// The VLANs that are withdrawn because the switch port lacks them.
     lacking: BTreeMap<VlanId, HoldDown>,
     back_off: BackOff,
+    damping: Damping,
 }
 
 /// The withdrawal of an endpoint whose switch port passes nothing.
@@ -61,6 +62,7 @@ impl Endpoint {
             unrefuted: None,
             lacking: BTreeMap::new(),
             back_off: BackOff::default(),
+            damping: Damping::default(),
         }
     }
 
@@ -142,7 +144,7 @@ impl Endpoint {
     fn record_signal(&mut self, now: Duration, sender: usize, vid: VlanId) {
         self.has_received = true;
         for (_, path) in self.paths.iter_mut().enumerate().filter(|(at, _)| *at != sender) {
-            path.record_frame(now, Sighting { vid, is_physical_flood: true });
+            path.record_frame(now, Sighting { vid, origin: Origin::PhysicalFlood });
         }
     }
 
@@ -172,7 +174,7 @@ impl Endpoint {
         let bpdu_lifetime = readings.timing.probe_evidence() / 2;
         Intake {
             has_data,
-            is_overrun: self.overrun_at.is_some_and(|at| now < at + Timing::PROBE_OVERRUN),
+            is_overrun: self.overrun_at.is_some_and(|at| now < at + Timing::PROBE_EXCUSE),
             has_lost_bpdus: self.plan.has_tree
                 && self.bpdu_at.is_some_and(|at| now >= at + bpdu_lifetime),
         }
@@ -182,7 +184,7 @@ impl Endpoint {
     pub(super) fn end_round(&mut self, now: Duration, readings: &Readings) -> VlanSet {
         let (intake, mut repaired) = (self.intake(now, readings), VlanSet::default());
         for path in &mut self.paths {
-            repaired.add(&path.end_round(now, &readings.timing, intake));
+            repaired.add(&path.end_round(now, readings, intake, &mut self.damping));
         }
         self.withdrawal = match self.withdrawal.take() {
             Some(withdrawal) => self.review_withdrawal(now, readings, withdrawal),
@@ -235,7 +237,7 @@ impl Endpoint {
         let is_replaced = self.paths.iter().any(|path| match path.finding() {
             Finding::Here(_) | Finding::Unclear(_) => cover(readings, path) != Cover::None,
             Finding::Passing => cover(readings, path) == Cover::Assigned,
-            Finding::Unknown | Finding::There(_) | Finding::Split => false,
+            Finding::Unknown | Finding::There(_) | Finding::Split | Finding::Throttled => false,
         });
         (is_replaced && !is_over).then_some(withdrawal)
     }
@@ -277,6 +279,9 @@ impl Endpoint {
             let vids = vids.iter().filter(|vid| carried.contains(*vid));
             probes.extend(vids.map(|vid| (name.clone(), Probe { trunk, stamp, lap, vid })));
         }
+        // A rate limit passes the head of a burst. If that were always the same VLANs, the others would seem missing.
+        let head = sweep::position(stamp.round, probes.len());
+        probes.rotate_left(head);
         probes
     }
 
@@ -302,5 +307,10 @@ impl Endpoint {
 /// Whether the peer of `path` could take the VLANs of this endpoint.
 fn cover(readings: &Readings, path: &Path) -> Cover {
     let is_in_use = path.report().is_some_and(|report| !report.is_withdrawn);
-    readings.covers.get(&path.peer.name).copied().filter(|_| is_in_use).unwrap_or(Cover::None)
+    readings
+        .peers
+        .get(&path.peer.name)
+        .filter(|_| is_in_use)
+        .map(|peer| peer.cover)
+        .unwrap_or_default()
 }

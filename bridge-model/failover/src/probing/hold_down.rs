@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::Timing;
+use crate::timing::Timing;
 
 /// Maximum number of times that the hold-down doubles with repeated withdrawals.
 const DOUBLINGS: u32 = 5;

@@ -7,19 +7,7 @@ use bridge_model::topology::VlanSet;
 use bridge_model::types::Name;
 
 use super::endpoint::Endpoint;
-
-/// The trunk faults of this host and its siblings, by gateway bridge and host. A host without a fault has
-/// no entry.
-pub type Faults = BTreeMap<(Name, Name), HostFault>;
-
-/// The fault of one host's trunks on one gateway bridge.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct HostFault {
-    /// The VLANs that the host has withdrawn on one trunk and can use on no other.
-    pub withdrawn: VlanSet,
-    /// For how long no signal has passed between this host and the sibling.
-    pub silence: Option<Duration>,
-}
+use crate::host::{Faults, HostFault};
 
 pub(super) fn faults<'a>(
     now: Duration,

@@ -12,6 +12,7 @@
 
 mod continuity;
 mod endpoint;
+mod finding;
 mod format;
 mod hold_down;
 mod hosts;
@@ -28,15 +29,16 @@ use bridge_model::compile::NameHash;
 use bridge_model::topology::VlanSet;
 use bridge_model::types::{Name, VlanId};
 
-use crate::gateway::{Cover, Gateway, Host};
-use crate::{Timing, Vids, claims};
+use crate::claims;
+use crate::host::{Faults, Host};
+use crate::timing::Timing;
+use crate::vids::Vids;
 
 pub use continuity::Continuity;
 use endpoint::Endpoint;
 pub use format::{Evidence, Hearing, Probe, Report, Stamp, VlanReport};
-pub use hosts::{Faults, HostFault};
 pub use problem::{Direction, Fault, Outcome, Problem};
-pub(crate) use site::is_checked;
+pub use site::is_checked;
 
 /// The frames by which endpoints test the physical network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,9 +84,17 @@ pub enum Event<'a> {
 pub struct Sighting {
     /// The frame's VLAN.
     pub vid: VlanId,
-    /// The frame is a broadcast or multicast from an end host of the physical network, so the other trunks must have
-    /// received it too.
-    pub is_physical_flood: bool,
+    pub origin: Origin,
+}
+
+/// Where a frame on a trunk has come from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    Unknown,
+    /// A broadcast or multicast from an end host of the physical network, which the other trunks must have received too.
+    PhysicalFlood,
+    /// An end host of the overlay, so the trunk of the VLAN's forwarder has sent it.
+    Overlay,
 }
 
 /// The inputs that the caller collects for a round.
@@ -94,8 +104,29 @@ pub struct Readings {
     pub timing: Timing,
     /// The counters of each trunk of this host.
     pub counters: BTreeMap<Name, Counters>,
-    /// Whether each peer trunk could take over this host's VLANs.
-    pub covers: BTreeMap<Name, Cover>,
+    /// The state of each peer, by its trunk.
+    pub peers: BTreeMap<Name, PeerState>,
+}
+
+/// What the gateway knows of the host of a peer.
+#[derive(Clone, Debug, Default)]
+pub struct PeerState {
+    pub cover: Cover,
+    /// The VLANs that the host forwards.
+    pub forwarded: VlanSet,
+}
+
+/// Whether a host could forward on a segment in place of a trunk of this one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Cover {
+    /// The host cannot take over.
+    #[default]
+    None,
+    /// The host can take over after a new assignment.
+    Possible,
+    /// The host can take over without a new assignment: it is DF or backup on the segment, the site has no arbiters, or
+    /// it is this host.
+    Assigned,
 }
 
 /// The counters of a trunk. Only their changes matter.
@@ -222,15 +253,11 @@ impl Prober {
         self.position(trunk).map(|at| self.endpoints[at].suspect_vlans()).unwrap_or_default()
     }
 
-    /// Completes the inputs of a round with what the gateway knows.
-    pub fn readings(&self, gateway: &Gateway, counters: BTreeMap<Name, Counters>) -> Readings {
-        let mut covers = BTreeMap::new();
-        for Endpoint { plan, .. } in &self.endpoints {
-            for peer in &plan.peers {
-                covers.insert(peer.name.clone(), gateway.cover(&peer.host, &plan.gateway_bridge));
-            }
-        }
-        Readings { timing: gateway.claims().timing(), counters, covers }
+    /// The peers of all endpoints, each with its host and gateway bridge.
+    pub(crate) fn peers(&self) -> impl Iterator<Item = (&Name, &Name, &Name)> {
+        self.endpoints.iter().flat_map(|Endpoint { plan, .. }| {
+            plan.peers.iter().map(|peer| (&peer.name, &peer.host, &plan.gateway_bridge))
+        })
     }
 
     /// Returns what is known of the VLANs of each checked trunk.

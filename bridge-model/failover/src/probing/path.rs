@@ -1,17 +1,19 @@
-//! The path through the physical network between an endpoint and one peer, and which end is at fault when it breaks.
+//! The path through the physical network between an endpoint and one peer, and the evidence that both ends have of it.
 
 use std::time::Duration;
 
 use bridge_model::topology::VlanSet;
 use bridge_model::types::VlanId;
 
+use super::finding::{Damping, Finding};
 use super::site::Peer;
 use super::sweep::PER_ROUND;
 use super::vlans::Vlans;
 use super::{
-    Direction, Evidence, Fault, Hearing, Probe, Report, Sighting, Signal, Stamp, VlanReport,
+    Evidence, Hearing, Origin, Probe, Readings, Report, Sighting, Signal, Stamp, VlanReport,
 };
-use crate::{Timing, claims};
+use crate::claims;
+use crate::timing::Timing;
 
 /// Number of reports without a probe after which other received frames count as proof that this trunk can receive. One
 /// is not enough, because the first report may have overtaken its probe.
@@ -23,50 +25,8 @@ const BROKEN: u32 = 4;
 const CONFIRMED: u32 = 3;
 /// Number of rounds after which a report or a probe is stale.
 const STALE: u64 = 8;
-
-/// The diagnosis of a probe path, combined from the observations of both trunks.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Finding {
-    /// The peer does not report.
-    #[default]
-    Unknown,
-    Passing,
-    /// This trunk is at fault.
-    Here(Fault),
-    /// The peer's trunk is at fault.
-    There(Fault),
-    /// Probes are lost, and too little else arrives to tell why.
-    Unclear(Direction),
-    /// Probes are lost both ways, and both trunks receive other frames.
-    Split,
-}
-
-impl Finding {
-    /// Combines the observations of both trunks into a finding; `None` while either is unsure. The peer reaches the
-    /// same finding with the two ends swapped.
-    fn of(here: Evidence, there: Evidence) -> Option<Self> {
-        Some(match (here.hearing, there.hearing) {
-            (Hearing::Unsure, _) | (_, Hearing::Unsure) => return None,
-            (Hearing::Yes, Hearing::Yes) => Self::Passing,
-            (Hearing::Yes, Hearing::No) if there.receives => Self::Here(Fault::Mute),
-            (Hearing::Yes, Hearing::No) if here.sees_floods || there.has_lost_bpdus => {
-                Self::There(Fault::Deaf)
-            }
-            (Hearing::Yes, Hearing::No) => Self::Unclear(Direction::Outward),
-            (Hearing::No, Hearing::Yes) if here.receives => Self::There(Fault::Mute),
-            (Hearing::No, Hearing::Yes) if there.sees_floods || here.has_lost_bpdus => {
-                Self::Here(Fault::Deaf)
-            }
-            (Hearing::No, Hearing::Yes) => Self::Unclear(Direction::Inward),
-            (Hearing::No, Hearing::No) => match (here.receives, there.receives) {
-                (false, true) => Self::Here(Fault::Dead),
-                (true, false) => Self::There(Fault::Dead),
-                (false, false) => Self::Unclear(Direction::Both),
-                (true, true) => Self::Split,
-            },
-        })
-    }
-}
+/// Number of reports that support no finding after which the last one expires.
+const EXPIRED: u32 = 16;
 
 /// A summary of a trunk's counters for the round that is ending.
 #[derive(Clone, Copy, Debug)]
@@ -85,6 +45,8 @@ pub(super) struct Path {
     pub(super) stamp: Stamp,
     /// The VLANs in which this end's frames may have been lost since signals last passed in them.
     interrupted: VlanSet,
+    /// The peer's round in which the current lap of its claims began.
+    claim_lap: u64,
     /// The probing state of the path; discarded when the peer stops sending reports.
     session: Option<Session>,
 }
@@ -104,6 +66,10 @@ struct Session {
     received_at: Option<Duration>,
     /// When this trunk last received a flooded frame while its own probes were not reaching the peer.
     flooded_at: Option<Duration>,
+    /// The VLANs in which frames from the overlay have arrived in this round.
+    from_overlay: VlanSet,
+    /// When a frame that the peer has forwarded last arrived, while its signals did not.
+    forwarded_at: Option<Duration>,
     /// A time until which signals passed both ways.
     passed_at: Option<Duration>,
     evidence: Evidence,
@@ -116,8 +82,8 @@ impl Path {
     pub(super) fn new(peer: &Peer) -> Self {
         let mut vlans = Vlans::default();
         vlans.share(&peer.shared);
-        let (stamp, interrupted) = Default::default();
-        Self { peer: peer.clone(), vlans, stamp, interrupted, session: None }
+        let (stamp, interrupted, claim_lap) = Default::default();
+        Self { peer: peer.clone(), vlans, stamp, interrupted, claim_lap, session: None }
     }
 
     pub(super) fn with_peer(mut self, peer: &Peer) -> Self {
@@ -147,8 +113,9 @@ impl Path {
 
     /// Whether individual data frames could help to locate a fault.
     pub(super) fn is_in_doubt(&self) -> bool {
-        self.report().is_some_and(|there| {
-            there.evidence.hearing == Hearing::No
+        self.session.as_ref().is_some_and(|Session { report: there, missed, .. }| {
+            *missed >= Some(DOUBTFUL)
+                || there.evidence.hearing == Hearing::No
                 || !there.vlans.unheard.is_empty()
                 || !self.vlans.suspect().is_empty()
         })
@@ -169,7 +136,7 @@ impl Path {
     /// The VLANs in which signals pass both ways.
     pub(super) fn passing(&self) -> VlanSet {
         self.vlans_where(|there| {
-            self.vlans.heard().difference(&there.lost()).difference(&there.withdrawn)
+            self.vlans.observed().difference(&there.lost()).difference(&there.withdrawn)
         })
     }
 
@@ -232,7 +199,7 @@ impl Path {
                 self.interrupted.clone_from(&self.peer.shared);
             }
             self.session = Some(Session::new(report, grace));
-            self.vlans.restart();
+            self.vlans.expire();
         }
     }
 
@@ -250,7 +217,10 @@ impl Path {
         let Some(session) = &mut self.session else { return };
         session.has_signal = true;
         let lap_rounds = (self.peer.vlan_count as u64 + 1).max(claims::ROUNDS.into());
-        self.vlans.record_signal(vid, self.stamp.round / lap_rounds);
+        if !(self.claim_lap..self.claim_lap + lap_rounds).contains(&self.stamp.round) {
+            self.claim_lap = self.stamp.round;
+        }
+        self.vlans.record_signal(vid, self.claim_lap);
     }
 
     /// Records a received frame other than a probe of this peer.
@@ -258,15 +228,24 @@ impl Path {
         let Some(session) = &mut self.session else { return };
         self.vlans.record_frame(sighting, &session.report.vlans);
         session.note_reception(now);
-        let is_due_there = sighting.is_physical_flood && self.peer.shared.contains(sighting.vid);
+        session.from_overlay.extend((sighting.origin == Origin::Overlay).then_some(sighting.vid));
+        let is_due_there =
+            sighting.origin == Origin::PhysicalFlood && self.peer.shared.contains(sighting.vid);
         if is_due_there && session.report.evidence.hearing == Hearing::No {
             session.flooded_at = Some(now);
         }
     }
 
     /// Evaluates the round. Returns the VLANs in which this end's frames pass again.
-    pub(super) fn end_round(&mut self, now: Duration, timing: &Timing, intake: Intake) -> VlanSet {
-        self.update_session(now, timing, intake);
+    pub(super) fn end_round(
+        &mut self,
+        now: Duration,
+        readings: &Readings,
+        intake: Intake,
+        damping: &mut Damping,
+    ) -> VlanSet {
+        self.update_session(now, readings, intake, damping);
+        self.vlans.count_round(intake.is_overrun || self.evidence().hearing != Hearing::Yes);
         match self.finding() {
             Finding::Passing => {
                 let lost = self.vlans_where(VlanReport::lost);
@@ -275,32 +254,39 @@ impl Path {
             }
             Finding::Unknown => {}
             Finding::There(_) => self.interrupted = VlanSet::default(),
-            Finding::Here(_) | Finding::Unclear(_) | Finding::Split => {
+            Finding::Here(_) | Finding::Unclear(_) | Finding::Split | Finding::Throttled => {
                 self.interrupted.clone_from(&self.peer.shared);
             }
         }
         VlanSet::default()
     }
 
-    fn update_session(&mut self, now: Duration, timing: &Timing, intake: Intake) {
+    fn update_session(
+        &mut self,
+        now: Duration,
+        readings: &Readings,
+        intake: Intake,
+        damping: &mut Damping,
+    ) {
         self.session.take_if(|session| session.report_age >= STALE);
         let Some(session) = &mut self.session else { return };
-        let has_report = session.report_age == 0;
+        let (timing, has_report) = (&readings.timing, session.report_age == 0);
         session.report_age += 1;
         if intake.has_data {
             session.note_reception(now);
         }
+        let of_peer = readings.peers.get(&self.peer.name).map(|peer| &peer.forwarded);
+        let forwarded = session.take_forwarded(now, of_peer.unwrap_or(&VlanSet::default()));
+        self.vlans.excuse(&forwarded);
         if std::mem::take(&mut session.has_signal) {
             (session.missed, session.grace, session.received_at) = (Some(0), 0, None);
-        } else if has_report && !intake.is_overrun {
-            session.record_miss();
+        } else if has_report {
+            session.record_miss(now, intake);
         }
         session.update_evidence(now, timing, intake);
-        if has_report {
-            session.update_finding();
-        }
-        if intake.is_overrun || session.evidence.hearing != Hearing::Yes {
-            self.vlans.restart();
+        if has_report && let Some(finding) = session.confirm() {
+            let detection = session.report.signal.round(timing) * (BROKEN + CONFIRMED);
+            session.finding = damping.apply(now, timing, detection, [session.finding, finding]);
         }
     }
 }
@@ -322,6 +308,8 @@ impl Session {
             grace,
             received_at: None,
             flooded_at: None,
+            from_overlay: VlanSet::default(),
+            forwarded_at: None,
             passed_at: None,
             evidence: NO_EVIDENCE,
             candidate: None,
@@ -340,11 +328,33 @@ impl Session {
         }
     }
 
-    fn record_miss(&mut self) {
-        if self.grace > 0 && self.report.evidence.hearing == Hearing::Unsure {
+    /// Returns the VLANs in which frames of this round have shown that the peer's port sends. `of_peer` are those that
+    /// its host forwards.
+    fn take_forwarded(&mut self, now: Duration, of_peer: &VlanSet) -> VlanSet {
+        let seen = std::mem::take(&mut self.from_overlay);
+        // Where the peer does not receive either, the source is more likely a VM that has moved to the physical network.
+        if self.report.evidence.hearing == Hearing::No {
+            return VlanSet::default();
+        }
+        let forwarded = seen.intersection(of_peer).difference(&self.report.vlans.lost());
+        if !forwarded.is_empty() && self.missed >= Some(DOUBTFUL) {
+            self.forwarded_at = Some(now);
+        }
+        forwarded
+    }
+
+    /// Counts a report without a signal. The loss proves nothing if this host may have dropped the signal, or if the
+    /// peer's other frames arrive.
+    fn record_miss(&mut self, now: Duration, intake: Intake) {
+        let missed = self.missed.map_or(DOUBTFUL, |missed| missed.saturating_add(1));
+        if self.forwarded_at.is_some_and(|at| now < at + Timing::PROBE_EXCUSE) {
+            self.missed = Some(missed.min(DOUBTFUL));
+        } else if intake.is_overrun {
+            self.missed = self.missed.map(|before| missed.min(DOUBTFUL.max(before)));
+        } else if self.grace > 0 && self.report.evidence.hearing == Hearing::Unsure {
             self.grace -= 1;
         } else {
-            self.missed = Some(self.missed.map_or(DOUBTFUL, |missed| missed.saturating_add(1)));
+            self.missed = Some(missed);
         }
     }
 
@@ -372,12 +382,14 @@ impl Session {
         }
     }
 
-    fn update_finding(&mut self) {
+    /// Returns the finding of the newest report, if enough reports before it agree.
+    fn confirm(&mut self) -> Option<Finding> {
         let candidate = Finding::of(self.evidence, self.report.evidence);
         let is_same = std::mem::replace(&mut self.candidate, candidate) == candidate;
         self.support = if is_same { self.support.saturating_add(1) } else { 1 };
-        if let Some(finding) = candidate.filter(|_| self.support >= CONFIRMED) {
-            self.finding = finding;
+        match candidate {
+            Some(finding) => (self.support >= CONFIRMED).then_some(finding),
+            None => (self.support >= EXPIRED).then_some(Finding::Unknown),
         }
     }
 }

@@ -72,6 +72,11 @@ pub enum Problem {
         /// The other trunk.
         peer: Name,
     },
+    /// Probes are lost from whichever of two trunks forwards.
+    Throttled {
+        /// The other trunk.
+        peer: Name,
+    },
     /// The trunk's switch port lacks VLANs.
     VlansLacking {
         /// The missing VLANs.
@@ -91,7 +96,9 @@ impl Problem {
     pub const fn reason(&self) -> Reason {
         match self {
             Self::Silent { .. } => Reason::TrunkSilent,
-            Self::Unclear { .. } | Self::Split { .. } => Reason::TrunkProbesLost,
+            Self::Unclear { .. } | Self::Split { .. } | Self::Throttled { .. } => {
+                Reason::TrunkProbesLost
+            }
             Self::VlansLacking { .. } | Self::VlansLost { .. } => Reason::VlanMissing,
         }
     }
@@ -103,6 +110,9 @@ impl Problem {
                 Some("Another trunk forwards these VLANs, and this one is no backup for them.")
             }
             Self::VlansLost { .. } => Some("These VLANs stay where they are, and may be cut off."),
+            Self::Throttled { .. } => {
+                Some("The switch may drop other floods of the forwarder too. Unicast passes.")
+            }
             Self::Silent { .. } | Self::Unclear { .. } | Self::Split { .. } => None,
         }
     }
@@ -146,6 +156,10 @@ impl fmt::Display for Problem {
             Self::Split { peer } => write!(
                 f,
                 "probes are lost between this trunk and trunks/{peer}, although both receive other frames; no VLAN is moved"
+            ),
+            Self::Throttled { peer } => write!(
+                f,
+                "probes are lost from this trunk or trunks/{peer}, whichever forwards, as under the switch's storm control; no VLAN is moved"
             ),
             Self::VlansLacking { vids } => {
                 write!(f, "the switch port of this trunk does not carry {}", Named(vids))

@@ -4,7 +4,7 @@ use bridge_model::topology::{GatewayBridge, RedundancyMode, Topology, TrunkPort,
 use bridge_model::types::Name;
 
 use super::Signal;
-use crate::gateway::{Host, is_connected};
+use crate::host::{Host, is_connected};
 
 /// An endpoint of this host that has carrier and shares a linked VLAN with another.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -93,7 +93,7 @@ fn peers(own: &Group<'_>, all: &[Group<'_>]) -> Vec<Peer> {
 }
 
 /// Whether continuity checks cover a trunk of `gateway`.
-pub(crate) fn is_checked(topology: &Topology, gateway: &GatewayBridge, trunk: &Name) -> bool {
+pub fn is_checked(topology: &Topology, gateway: &GatewayBridge, trunk: &Name) -> bool {
     let all = groups(topology, gateway);
     let own = all.iter().find(|group| group.trunks.iter().any(|(one, _)| one.name == *trunk));
     own.is_some_and(|own| !peers(own, &all).is_empty())

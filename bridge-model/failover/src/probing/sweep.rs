@@ -45,3 +45,8 @@ pub(super) fn pick(vids: &VlanSet, round: u64) -> impl Iterator<Item = VlanId> {
     let first = usize::try_from(round.wrapping_mul(STRIDE) % count as u64).unwrap_or_default();
     [first, (first + count / 2) % count].into_iter().filter_map(move |at| vids.iter().nth(at))
 }
+
+/// Returns a position below `count` that follows neither the picks nor the laps.
+pub(super) fn position(round: u64, count: usize) -> usize {
+    usize::try_from((round.wrapping_mul(STRIDE) >> 16) % count.max(1) as u64).unwrap_or_default()
+}

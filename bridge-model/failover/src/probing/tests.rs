@@ -1,6 +1,9 @@
 //! Tests of probers attached to one simulated switch, round by round. The simulation adds leases, clocks and other
 //! faults.
 
+mod own_frames;
+mod vlans;
+
 use bridge_model::compile::{HostView, InterfaceView, Link};
 use bridge_model::topology::Topology;
 use bridge_model::types::MacAddr;
@@ -23,6 +26,12 @@ struct Port {
     host: usize,
     fault: Option<Fault>,
     pruned: VlanSet,
+    /// The percentage of this trunk's probes that storm control drops.
+    throttled: u64,
+    /// Storm control passes only the first probe of each round.
+    has_one_token: bool,
+    /// The VLANs that the trunk's host forwards.
+    forwarded: VlanSet,
     counters: Counters,
 }
 
@@ -50,6 +59,8 @@ struct Bench {
     blamed: BTreeSet<Name>,
     blamed_for_vlans: BTreeSet<Name>,
     announcements: usize,
+    /// The state of a generator of random numbers.
+    dice: u64,
 }
 
 impl Bench {
@@ -59,20 +70,7 @@ impl Bench {
     }
 
     fn edited(hosts: &[usize], vlans: u16, edit: impl Fn(String) -> String) -> Self {
-        let list = |items: Vec<String>| items.join(",");
-        let trunks = hosts.iter().enumerate().map(|(at, host)| {
-            format!("{{name: t{at}, gatewayBridge: gw, host: h{host}, interface: p{at}}}")
-        });
-        let link = |vid| format!("{{gatewayBridge: gw, vid: {vid}, bridge: b{vid}}}");
-        let text = format!(
-            "hosts: [{{name: h0}}, {{name: h1}}, {{name: h2}}]
-gatewayBridges: [{{name: gw, trunkProbes: true}}]
-trunks: [{}]\nbridges: [{}]\nvlanLinks: [{}]",
-            list(trunks.collect()),
-            list((1..=vlans).map(|vid| format!("{{name: b{vid}}}")).collect()),
-            list((1..=vlans).map(link).collect())
-        );
-        let topology = bridge_model::site::parse("site.yaml", &edit(text)).unwrap();
+        let topology = topology(hosts, vlans, edit);
         Self {
             now: Duration::ZERO,
             probers: (0..3).map(|host| prober(&topology, host)).collect(),
@@ -84,6 +82,18 @@ trunks: [{}]\nbridges: [{}]\nvlanLinks: [{}]",
             blamed: BTreeSet::new(),
             blamed_for_vlans: BTreeSet::new(),
             announcements: 0,
+            dice: 1,
+        }
+    }
+
+    /// Changes the number of VLANs.
+    fn configure(&mut self, hosts: &[usize], vlans: u16) {
+        let topology = topology(hosts, vlans, |text| text);
+        for (host, prober) in (0..).zip(&mut self.probers) {
+            prober.handle(
+                self.now,
+                Event::Configured(Host { topology: &topology, view: &view(host) }),
+            );
         }
     }
 
@@ -112,13 +122,17 @@ trunks: [{}]\nbridges: [{}]\nvlanLinks: [{}]",
 
     fn round(&mut self, host: usize) {
         let ports = || self.ports.iter().enumerate();
+        let state =
+            |port: &Port| PeerState { cover: self.cover, forwarded: port.forwarded.clone() };
         let readings = Readings {
             timing: Timing::default(),
             counters: ports().map(|(at, port)| (trunk(at), port.counters)).collect(),
-            covers: ports().map(|(at, _)| (trunk(at), self.cover)).collect(),
+            peers: ports().map(|(at, port)| (trunk(at), state(port))).collect(),
         };
-        for action in self.probers[host].handle(self.now, Event::Round(&readings)) {
+        let actions = self.probers[host].handle(self.now, Event::Round(&readings));
+        for (at, action) in actions.into_iter().enumerate() {
             match action {
+                Action::Probe(from, _) if at > 0 && self.ports[number(&from)].has_one_token => {}
                 Action::Probe(from, probe) => self.flood(number(&from), probe),
                 Action::Report(to, report) => {
                     self.probers[number(&to)].handle(self.now, Event::Report(report));
@@ -134,7 +148,10 @@ trunks: [{}]\nbridges: [{}]\nvlanLinks: [{}]",
     }
 
     fn flood(&mut self, from: usize, probe: Probe) {
-        let is_sent = self.ports[from].sends(probe.vid) && !self.split.contains(probe.vid);
+        self.dice = self.dice.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        let is_throttled = (self.dice >> 33) % 100 < self.ports[from].throttled;
+        let is_sent =
+            !is_throttled && self.ports[from].sends(probe.vid) && !self.split.contains(probe.vid);
         for (at, port) in self.ports.iter().enumerate() {
             if is_sent && at != from && port.receives(probe.vid) {
                 self.probers[port.host].handle(self.now, Event::Probe(&trunk(at), probe));
@@ -163,6 +180,23 @@ trunks: [{}]\nbridges: [{}]\nvlanLinks: [{}]",
     }
 }
 
+fn topology(hosts: &[usize], vlans: u16, edit: impl Fn(String) -> String) -> Topology {
+    let list = |items: Vec<String>| items.join(",");
+    let trunks = hosts.iter().enumerate().map(|(at, host)| {
+        format!("{{name: t{at}, gatewayBridge: gw, host: h{host}, interface: p{at}}}")
+    });
+    let link = |vid| format!("{{gatewayBridge: gw, vid: {vid}, bridge: b{vid}}}");
+    let text = format!(
+        "hosts: [{{name: h0}}, {{name: h1}}, {{name: h2}}]
+gatewayBridges: [{{name: gw, trunkProbes: true}}]
+trunks: [{}]\nbridges: [{}]\nvlanLinks: [{}]",
+        list(trunks.collect()),
+        list((1..=vlans).map(|vid| format!("{{name: b{vid}}}")).collect()),
+        list((1..=vlans).map(link).collect())
+    );
+    bridge_model::site::parse("site.yaml", &edit(text)).unwrap()
+}
+
 fn trunk(at: usize) -> Name {
     name(&format!("t{at}"))
 }
@@ -171,21 +205,28 @@ fn number(name: &Name) -> usize {
     name.as_str()[1..].parse().unwrap()
 }
 
-fn prober(topology: &Topology, host: u64) -> Prober {
+fn view(host: u64) -> HostView {
     let interface = |text: &str| InterfaceView {
         name: name(text),
         mtu: 1500,
         mac: MacAddr::ZERO,
         link: Link::Up,
     };
-    let view = HostView::new(name(&format!("h{host}")), ["p0", "p1", "p2"].map(interface).into());
+    HostView::new(name(&format!("h{host}")), ["p0", "p1", "p2"].map(interface).into())
+}
+
+fn prober(topology: &Topology, host: u64) -> Prober {
+    let view = view(host);
     let mut prober = Prober::new(view.host.clone(), host + 1);
     prober.handle(Duration::ZERO, Event::Configured(Host { topology, view: &view }));
     prober
 }
 
 fn frames(is_physical_flood: bool) -> Sighting {
-    Sighting { vid: vid(1), is_physical_flood }
+    Sighting {
+        vid: vid(1),
+        origin: if is_physical_flood { Origin::PhysicalFlood } else { Origin::Unknown },
+    }
 }
 
 const FAULTS: [Fault; 3] = [Fault::Mute, Fault::Deaf, Fault::Dead];
@@ -340,63 +381,6 @@ fn r8_withdrawal_hold_down_doubles_and_ends_early_if_no_other_trunk_is_assigned(
 }
 
 #[test]
-fn r8_missing_vlan_is_reported_and_traffic_identifies_the_switch_port() {
-    let mut bench = Bench::new(&[0, 1], 30);
-    bench.run(SECOND);
-    bench.ports[1].pruned = [vid(7)].into_iter().collect();
-    bench.run(7 * SECOND);
-    assert_eq!(
-        bench.problems(),
-        [
-            "t0: the switch port of this trunk or that of trunks/t1 does not carry VLAN 7",
-            "t1: the switch port of this trunk or that of trunks/t0 does not carry VLAN 7"
-        ]
-    );
-
-    bench.traffic = Some(Sighting { vid: vid(7), is_physical_flood: false });
-    assert!(bench.blamed_for_vlans.is_empty());
-    bench.run(3 * SECOND);
-    assert_eq!(bench.problems(), ["t1: the switch port of this trunk does not carry VLAN 7"]);
-    assert_eq!([bench.offers(0), bench.offers(1)], [["h1: 7"]; 2]);
-    let Continuity { passing, missing, .. } = &bench.probers[1].continuity()[&trunk(1)];
-    assert_eq!(format!("{passing}; {missing}"), "1-6,8-30; 7");
-
-    bench.traffic = None;
-    bench.run(30 * SECOND);
-    bench.ports[1].pruned = VlanSet::default();
-    bench.run(2 * SECOND);
-    assert_eq!(bench.offers(0), ["h1: 7"], "the withdrawal outlasts its evidence and the repair");
-    bench.run(2 * SECOND);
-    assert_eq!((bench.blamed.len(), bench.problems().len(), bench.offers(0).len()), (0, 0, 0));
-}
-
-#[test]
-fn r8_missing_vlan_stays_on_a_host_whose_other_trunk_has_it() {
-    let mut bench = Bench::new(&[0, 0, 1], 3);
-    bench.ports[0].pruned = [vid(2)].into_iter().collect();
-    bench.run(7 * SECOND);
-    assert_eq!(bench.blamed_for_vlans, [trunk(0)].into());
-    assert_eq!(bench.offers(0).len() + bench.offers(1).len(), 0);
-}
-
-#[test]
-fn r8_vlan_that_is_missing_between_the_switches_is_not_withdrawn_nor_at_its_repair() {
-    for offset in [0, 7, 14] {
-        let mut bench =
-            Bench { traffic: Some(frames(true)), stalled: Some(1), ..Bench::new(&[0, 1], 300) };
-        bench.run(offset);
-        bench.stalled = None;
-        bench.run(2 * SECOND);
-        bench.split = [vid(1)].into_iter().collect();
-        bench.run(8 * SECOND);
-        assert_eq!(bench.probers[0].continuity()[&trunk(0)].doubtful, bench.split);
-        bench.split = VlanSet::default();
-        bench.run(4 * SECOND);
-        assert_eq!((bench.blamed_for_vlans.len(), bench.problems().len()), (0, 0));
-    }
-}
-
-#[test]
 fn r8_claims_that_never_passed_between_the_trunks_are_no_evidence() {
     let mut bench = Bench::edited(&[0, 1], 2, |text| text.replace("true", "false"));
     (bench.traffic, bench.ports[1].fault) = (Some(frames(true)), Some(Fault::Dead));
@@ -431,6 +415,22 @@ fn r8_ceased_bpdus_show_that_a_trunk_does_not_receive() {
     bench.run(4 * SECOND);
     assert!(bench.blamed.is_empty());
     bench.run(2 * SECOND);
+    assert_eq!(bench.blamed, [trunk(0)].into());
+}
+
+#[test]
+fn r8_deaf_trunk_of_a_pseudowire_is_withdrawn_without_any_earlier_bpdu() {
+    let mut bench = Bench::edited(&[0, 1], 1, |text| {
+        let text = text.replace(
+            "name: gw,",
+            "name: gw, mode: stp-transparent, transit: true, pseudowire: true,",
+        );
+        let hosts = "[{name: h0, vtep: 192.0.2.1}, {name: h1, vtep: 192.0.2.2},";
+        text.replace("[{name: h0}, {name: h1},", hosts)
+            + "\ntunnelZones: [{name: dc, kind: vxlan, hosts: [h0, h1]}]"
+    });
+    bench.ports[0].fault = Some(Fault::Deaf);
+    bench.run(6 * SECOND);
     assert_eq!(bench.blamed, [trunk(0)].into());
 }
 

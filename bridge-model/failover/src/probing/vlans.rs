@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bridge_model::topology::VlanSet;
 use bridge_model::types::VlanId;
 
-use super::{Sighting, VlanReport};
+use super::{Origin, Sighting, VlanReport};
 
 /// Number of whole laps without a signal after which a VLAN counts as unheard.
 const LAPS: usize = 3;
@@ -15,6 +15,9 @@ const SETTLED: u64 = 2;
 /// Number of laps for which a received frame is evidence. A flood counts half as long: if it reached both ends, the
 /// peer's proof that it receives must last longer.
 const MEMORY: u64 = 10;
+/// A lap in which more than one signal in so many was lost by chance counts against no VLAN. Five other laps then all
+/// miss a working VLAN once in a million.
+const LOSSY: usize = 16;
 
 /// For each VLAN, the first and the last lap in which something was seen.
 #[derive(Debug, Default)]
@@ -44,10 +47,17 @@ pub(super) struct Vlans {
     shared: VlanSet,
     /// The VLANs in which the peer has ever been heard.
     pub(super) proven: VlanSet,
-    /// Entry n holds the VLANs without a signal in this lap and the n laps before it.
+    /// Entry n holds the VLANs without a signal in this lap and the n laps that have counted before it.
     overdue: [VlanSet; LAPS + 1],
+    /// The proven VLANs without a signal in the last lap.
+    missed: VlanSet,
+    /// The VLANs whose last signal is too old to show that they pass.
+    stale: VlanSet,
     /// The peer's number for its current lap.
     peer_lap: u64,
+    /// The rounds of this lap, and those of them in which signals may have been lost in all VLANs.
+    rounds: (usize, usize),
+    /// The number of laps that have counted.
     laps: u64,
     /// Frames in VLANs in which the peer is overdue.
     received: Seen,
@@ -58,18 +68,33 @@ pub(super) struct Vlans {
 }
 
 impl Vlans {
+    /// Sets the shared VLANs. Those that remain keep their evidence.
     pub(super) fn share(&mut self, shared: &VlanSet) {
         self.shared.clone_from(shared);
-        for vids in [&mut self.proven, &mut self.overdue[LAPS]] {
+        for vids in self.overdue.iter_mut().chain([&mut self.proven, &mut self.missed]) {
             *vids = vids.intersection(shared);
         }
-        self.restart();
     }
 
-    /// Restarts the count of laps, because signals may have been lost for a reason that affects all VLANs.
-    pub(super) fn restart(&mut self) {
-        let [recent @ .., unheard] = &mut self.overdue;
-        recent.fill(unheard.clone());
+    /// Ends all observations, because the peer has not reported for a while.
+    pub(super) fn expire(&mut self) {
+        self.stale.clone_from(&self.shared);
+    }
+
+    pub(super) fn count_round(&mut self, is_lossy: bool) {
+        self.rounds = (self.rounds.0 + 1, self.rounds.1 + usize::from(is_lossy));
+    }
+
+    /// Clears VLANs in which other frames of the peer arrive, although its signals may not.
+    pub(super) fn excuse(&mut self, forwarded: &VlanSet) {
+        for vid in forwarded.iter() {
+            self.clear(vid);
+        }
+    }
+
+    fn clear(&mut self, vid: VlanId) {
+        self.overdue.iter_mut().for_each(|vids| vids.remove(vid));
+        self.received.0.remove(&vid);
     }
 
     pub(super) const fn unheard(&self) -> &VlanSet {
@@ -83,6 +108,11 @@ impl Vlans {
 
     pub(super) fn heard(&self) -> VlanSet {
         self.proven.difference(self.unheard())
+    }
+
+    /// The heard VLANs with a signal in the last two laps, whether those have counted or not.
+    pub(super) fn observed(&self) -> VlanSet {
+        self.heard().difference(&self.stale)
     }
 
     /// The unheard VLANs in which this end receives other frames.
@@ -108,30 +138,38 @@ impl Vlans {
 
     pub(super) fn record_signal(&mut self, vid: VlanId, peer_lap: u64) {
         if std::mem::replace(&mut self.peer_lap, peer_lap) != peer_lap {
-            self.laps += 1;
-            self.overdue.rotate_right(1);
-            self.overdue[0].clone_from(&self.shared);
-            self.received.expire(self.laps, MEMORY);
-            self.flooded.expire(self.laps, MEMORY / 2);
-            self.repaired.expire(self.laps, SETTLED);
+            self.end_lap();
         }
         if self.unheard().contains(vid) {
             self.repaired.record(vid, self.laps);
         }
         self.proven.extend(self.shared.contains(vid).then_some(vid));
-        self.overdue.iter_mut().for_each(|vids| vids.remove(vid));
-        self.received.0.remove(&vid);
+        self.stale.remove(vid);
+        self.clear(vid);
+    }
+
+    /// A port that lacks VLANs misses the same ones in each lap. VLANs that come and go show loss by chance.
+    fn end_lap(&mut self) {
+        let missed = self.overdue[0].intersection(&self.proven);
+        let (heard, returned) = (self.proven.len() - missed.len(), self.missed.difference(&missed));
+        let (rounds, lossy) = std::mem::take(&mut self.rounds);
+        self.stale.add(&self.missed.intersection(&missed));
+        self.missed = missed;
+        if lossy * LOSSY <= rounds && returned.len() * LOSSY <= heard {
+            self.laps += 1;
+            self.overdue.rotate_right(1);
+            self.received.expire(self.laps, MEMORY);
+            self.flooded.expire(self.laps, MEMORY / 2);
+            self.repaired.expire(self.laps, SETTLED);
+        }
+        self.overdue[0].clone_from(&self.shared);
     }
 
     /// Records a frame other than a signal of the peer.
-    pub(super) fn record_frame(
-        &mut self,
-        Sighting { vid, is_physical_flood }: Sighting,
-        there: &VlanReport,
-    ) {
+    pub(super) fn record_frame(&mut self, Sighting { vid, origin }: Sighting, there: &VlanReport) {
         if self.suspect().contains(vid) {
             self.received.record(vid, self.laps);
-        } else if is_physical_flood && there.unheard.contains(vid) {
+        } else if origin == Origin::PhysicalFlood && there.unheard.contains(vid) {
             self.flooded.record(vid, self.laps);
         }
     }

@@ -10,7 +10,8 @@ use bridge_model::types::{InterfaceId, Name, Vni};
 use super::survey::trunk_hosts;
 use super::{Fault, Readiness, Reason};
 use crate::coverage::{DataPlane, LegState, TrunkReport};
-use crate::gateway::{DeadlineSlot, Host};
+use crate::gateway::DeadlineSlot;
+use crate::host::Host;
 use crate::probing::Continuity;
 
 /// The state of one gateway that decides whether its links are ready.

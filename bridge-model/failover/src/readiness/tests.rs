@@ -11,10 +11,10 @@ use bridge_model::topology::{Topology, VlanSet};
 use bridge_model::types::{MacAddr, VlanId};
 
 use super::*;
-use crate::Vids;
 use crate::coverage::{Coverage, DataPlane, VlanState, VlanVerdict};
-use crate::gateway::Host;
+use crate::host::Host;
 use crate::probing::Continuity;
+use crate::vids::Vids;
 
 /// Gateway `a` is the DF of VLAN 10, `b` is its backup, and `c` has the bridge's only access port.
 const SITE: &str = "
@@ -252,14 +252,14 @@ fn forwarder_that_gives_no_answer_never_counts_as_ready() {
 #[test]
 fn vlan_with_two_forwarders_is_not_ready() {
     let (gateway, vids) = vlan().pop_first().unwrap();
-    let (legs, risks) = Default::default();
+    let (legs, risk) = Default::default();
     let verdicts = vec![VlanVerdict {
         gateway,
         vids,
         state: VlanState::Duplicated,
         far_side: crate::coverage::FarSide::Inside,
         legs,
-        risks,
+        risk,
     }];
     let coverage = Coverage { verdicts, ..Coverage::default() };
     assert_eq!(surveyed(SITE, |_, _| (), |_| (), &coverage), "DUPLICATED");
@@ -289,10 +289,10 @@ fn every_host_of_an_mlag_that_accepts_frames_must_deliver_them() {
 
 #[test]
 fn link_that_has_lost_its_last_vtep_is_not_ready() {
-    let lost = crate::coverage::VlanVerdict {
+    let lost = VlanVerdict {
         gateway: name("gw"),
         vids: VlanSet::all(),
-        state: crate::coverage::VlanState::Down,
+        state: VlanState::Down,
         far_side: crate::coverage::FarSide::Lost,
         legs: Vec::new(),
         risk: None,

@@ -14,7 +14,8 @@ use super::{Move, obstacles};
 use crate::assignment::{next_assignment, segments};
 use crate::lease::PeerView;
 use crate::member::Overview;
-use crate::{Timing, vids};
+use crate::timing::Timing;
+use crate::vids;
 
 /// The caller's next action.
 #[derive(Debug, PartialEq, Eq)]

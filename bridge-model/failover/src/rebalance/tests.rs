@@ -11,11 +11,11 @@ use bridge_model::site;
 use bridge_model::types::{Name, VlanId};
 
 use super::{Obstacle, Plan, Rebalancer, Step, obstacles};
-use crate::Timing;
 use crate::assignment::next_assignment;
 use crate::heartbeat::Flags;
 use crate::lease::PeerView;
 use crate::member::Overview;
+use crate::timing::Timing;
 
 const POLL: Duration = Duration::from_millis(100);
 

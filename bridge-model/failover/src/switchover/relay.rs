@@ -15,7 +15,8 @@ use bridge_model::types::{BridgePortRef, Epoch, InterfaceId, Name, VlanId, VlanT
 use wire::ethernet::{ADDRESSES_LEN, Header, TAG_LEN, has_tag_at};
 
 use super::digest::FrameDigest;
-use crate::{Timing, Vids};
+use crate::timing::Timing;
+use crate::vids::Vids;
 
 /// Maximum number of queued frames per VLAN, and of pending digests.
 const MAX_QUEUED: usize = 8192;

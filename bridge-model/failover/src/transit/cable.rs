@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bridge_model::types::InterfaceId;
 
-use crate::Timing;
+use crate::timing::Timing;
 
 /// What a trunk does besides transit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

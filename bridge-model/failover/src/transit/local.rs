@@ -13,8 +13,8 @@ use bridge_model::types::{InterfaceId, Name};
 
 use super::cable::{Cable, Duty, End};
 use super::{Action, Readings, interfaces_of};
-use crate::Timing;
-use crate::gateway::Host;
+use crate::host::Host;
+use crate::timing::Timing;
 
 #[derive(Debug)]
 struct Trunk {

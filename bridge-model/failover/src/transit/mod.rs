@@ -19,9 +19,10 @@ use self::local::LocalTransit;
 pub use self::local::members;
 use self::pseudowire::{Plan, Session};
 use crate::coverage::{Leg, LegState};
-use crate::gateway::{Host, is_connected};
+use crate::host::{Host, is_connected};
 use crate::probing::Continuity;
-use crate::{Timing, Vids};
+use crate::timing::Timing;
+use crate::vids::Vids;
 
 /// An input to [`Transit`].
 #[derive(Debug)]

@@ -14,9 +14,9 @@ use wire::ethernet::Header;
 use super::hello::{Hello, Stamp, State};
 use super::tree::{Side, Tree};
 use super::{Action, Drain, Gate, Readings};
-use crate::Timing;
-use crate::gateway::Host;
+use crate::host::Host;
 use crate::probing::{Continuity, Signal};
+use crate::timing::Timing;
 
 /// The identity of a pseudowire. A change of it begins a new session.
 #[derive(Debug, PartialEq, Eq)]

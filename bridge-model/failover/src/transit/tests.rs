@@ -36,7 +36,7 @@ fn configure(
 }
 
 /// A configuration BPDU of 802.1D with the default timers.
-fn bpdu() -> Vec<u8> {
+pub(super) fn bpdu() -> Vec<u8> {
     let mut frame = vec![1, 0x80, 0xc2, 0, 0, 0, 2, 0, 0, 0, 0, 1, 0, 38, 0x42, 0x42, 3];
     frame.extend([0; 29].into_iter().chain([20, 0, 2, 0, 15, 0]));
     frame

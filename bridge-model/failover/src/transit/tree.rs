@@ -125,3 +125,24 @@ impl Tree {
         (self.hello_time * 5 / 2).max(floor)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use wire::ethernet::Header;
+
+    use super::*;
+
+    #[test]
+    fn port_that_has_yielded_the_designated_role_is_not_deaf_after_a_cut() {
+        let frame = crate::transit::tests::bpdu();
+        let bpdu = Bpdu::parse(&frame, &Header::parse(&frame).unwrap()).unwrap();
+        let mut tree = Tree::NEW;
+        tree.record(SECOND, Side::Near, None, &bpdu);
+        assert!(tree.is_deaf(20 * SECOND));
+
+        tree.record(2 * SECOND, Side::Far, None, &bpdu);
+        tree.forget(Side::Far);
+
+        assert!(!tree.is_deaf(20 * SECOND));
+    }
+}

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use crate::cluster::ORIGINAL;
-use crate::faults::{Class, Expectation, Kind, OF_A_PORT, PORT_FOUND, SILENT};
+use crate::faults::{Class, Expectation, Kind, OF_A_PORT, SILENT};
 use crate::forwarders::Move;
+use crate::gaps::Bound;
 use crate::site::{self, Bfd, Layout};
 use crate::support::MS;
 use crate::traffic::{self, BROADCAST, FABRIC, SERVER, Sent};
@@ -153,6 +154,15 @@ fn no_working_trunk_is_withdrawn(world: &World) -> Verdict {
     wronged.map_or(Ok(()), |host| Err(format!("wrong verdict: the trunk of h{host} is withdrawn")))
 }
 
+/// Checks that no VLAN moves while some of the forwarder's floods pass storm control, and otherwise only once.
+fn a_storm_costs_one_move_at_most(world: &World) -> Verdict {
+    let allowed = usize::from(world.plan.has(&[Kind::Storm(100)]));
+    let moves = world.forwarders.moves.iter().filter(|one| one.at >= world.plan.ready());
+    let needless =
+        (0..2).find_map(|vlan| moves.clone().filter(|one| one.vlan == vlan).nth(allowed));
+    needless.map_or(Ok(()), |one| Err(format!("needless move: {one:?}")))
+}
+
 /// Checks that the VLANs of a silent switch port move to another host within the time limit.
 fn a_silent_port_loses_its_vlans_in_time(world: &mut World) -> Verdict {
     let fault = world.plan.faults[0];
@@ -199,14 +209,21 @@ pub(crate) fn check_run(world: &mut World) -> Verdict {
         let timing = world.plan.timing();
         let dead = u64::try_from((timing.dead_interval + timing.skew).as_nanos()).unwrap();
         world.run_until(world.plan.faults[0].begin + dead + world.plan.scaled(40));
-        forwarding_has_returned(world)?;
+        // A gateway that runs on needs its compile to send its own VMs' frames to the backup.
+        if world.plan.has(&[Kind::Crash]) {
+            forwarding_has_returned(world)?;
+        }
+        let passes = |host, vlan| world.forwards(host, vlan) && world.has_path(host, vlan);
+        if let Some(vlan) = (0..2).find(|vlan| !(0..site::HOSTS).any(|host| passes(host, *vlan))) {
+            return Err(format!("late: VLAN {vlan} waits for a compile"));
+        }
     }
     if world.plan.class == Class::Silent {
         a_silent_port_loses_its_vlans_in_time(world)?;
     }
     if world.plan.class == Class::Port {
         let fault = world.plan.faults[0];
-        let limit = fault.begin + world.plan.scaled(PORT_FOUND);
+        let limit = fault.begin + world.plan.scaled(Bound::MissingVlan.ms());
         if fault.end.is_none_or(|end| end > limit) {
             world.run_until(limit);
             forwarding_has_returned(world)?;
@@ -227,8 +244,10 @@ pub(crate) fn check_run(world: &mut World) -> Verdict {
     if world.plan.class == Class::Rebalance {
         rebalance::vlans_are_spread_without_loss(world)?;
     }
-    if let Some(outage) = &world.forwarders.outage {
-        return Err(format!("slow: {outage}"));
+    world.gaps.violation.take().map_or(Ok(()), Err)?;
+    if world.plan.class == Class::Storm {
+        a_storm_costs_one_move_at_most(world)?;
+        return forwarding_has_returned(world);
     }
     silence::nothing_moves_without_cause(world)?;
     if world.plan.class != Class::PortsAndOther {

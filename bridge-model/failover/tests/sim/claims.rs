@@ -51,7 +51,7 @@ impl ClaimsThread {
         self.received.push((source, Claim::open(payload, self.key.as_ref()).unwrap()));
     }
 
-    pub(crate) fn send(&self, io: &mut Io<'_>, Outgoing { claim, to }: Outgoing) {
+    fn send(&self, io: &mut Io<'_>, Outgoing { claim, to }: Outgoing) {
         let payload: Rc<[u8]> = claim.seal(self.key.as_ref()).into();
         io.outputs.extend(to.into_iter().map(|to| Output::Claim(to, Rc::clone(&payload))));
     }
@@ -87,7 +87,11 @@ impl DataPlane {
                 }
             }
         }
-        self.handle(io, Event::Claims(&received));
+        let outgoing = self.gateway.poll_claims(io.own, &received);
+        self.perform_effects(io);
+        for claim in outgoing {
+            self.claims.send(io, claim);
+        }
         let is_alone = self.gateway.claims().is_alone();
         if std::mem::replace(&mut self.claims.is_marked, is_alone) != is_alone {
             io.outputs.push(Output::Write(Write::Alone(is_alone)));

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::checks::{Verdict, check_run};
+use crate::checks::{Verdict, check_run, no_frame_arrives_twice, no_two_hosts_forward_one_vlan};
 use crate::faults::{Class, Plan};
 use crate::status::{conflicts_are_reported, status_matches_forwarding};
 use crate::support::{MS, Random};
@@ -39,11 +39,16 @@ const RARE: &[(Class, u64)] = &[
     (Class::Span, 28),
     (Class::Span, 29),
     (Class::Span, 245),
+    (Class::Degraded, 14),
+    (Class::Links, 13),
+    (Class::PortAmidChanges, 4),
+    (Class::Storm, 10),
 ];
 
 fn check(class: Class) {
     let usual = match class {
         _ if class.has_probes() => 2,
+        Class::PortAmidChanges | Class::Storm => 1,
         _ if class.is_about_leases() => 6,
         _ => 3,
     };
@@ -88,6 +93,15 @@ pub(crate) fn run_seeds(class: Class, usual: u64, mut run: impl FnMut(&mut World
     assert_eq!(violations, 0, "`./scripts/sim --failover --seed SEED` shows what happened");
 }
 
+#[test]
+fn no_loss_of_links_and_no_restart_makes_a_second_forwarder() {
+    run_seeds(Class::Links, 2, |world, _| {
+        world.run_until(world.plan.last_change() + world.plan.scaled(1500));
+        no_two_hosts_forward_one_vlan(world)?;
+        no_frame_arrives_twice(world)
+    });
+}
+
 macro_rules! classes {
     ($($test:ident: $class:ident,)*) => {
         $(#[test]
@@ -124,6 +138,9 @@ classes! {
     r8_faults_other_than_switch_ports_withdraw_no_trunk: ProbedTwo,
     cl8_vlans_go_where_frames_pass: Port,
     cl8_cluster_survives_a_faulty_switch_port_with_other_faults: PortAndOther,
+    cl8_missing_vlan_moves_while_others_change: PortAmidChanges,
+    r8_storm_control_moves_a_vlan_once_at_most: Storm,
+    cluster_survives_an_event_just_after_a_repair: AfterRepair,
     an_anycast_pair_survives_any_two_faults: Anycast,
     losing_the_management_switch_costs_no_frame: NoManagement,
     fail_over_works_without_the_management_switch: NoManagementAndOther,

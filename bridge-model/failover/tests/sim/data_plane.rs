@@ -10,11 +10,12 @@ use bridge_model::compile::{
 };
 use bridge_model::replicated::Replicated;
 use bridge_model::topology::Topology;
-use bridge_model::types::{BridgePortRef, Epoch, MacAddr, Name};
-use failover::announce::{Audience, MacSide, Plan, RecentMac, Site, vids_of_peer};
+use bridge_model::types::{BridgePortRef, Epoch, InterfaceId, MacAddr, Name};
+use failover::Host;
+use failover::announce::vids_of_peer;
 use failover::claims::{Run, Setting};
 use failover::gateway::{
-    Action, Event, Gateway, Host, LagHold, NEVER, Peer, Progress, Round, Underlay,
+    self, Action, Change, Effect, Event, Gateway, LagHold, NEVER, Peer, Progress, Underlay, Work,
 };
 use failover::switchover::{Relay, Step};
 use failover::transit::{self, Drain};
@@ -26,9 +27,9 @@ use crate::probes::Probes;
 use crate::process::{Io, Output, Task};
 use crate::site::{self, EXTERNAL, INTERFACES, TRUNK, TRUNKS, UNDERLAY, VOTERS};
 use crate::support::MS;
-use crate::traffic::{self, BROADCAST, Frame};
+use crate::traffic::{self, Frame};
 use crate::tree::TransitThread;
-use crate::workers::{Image, Ingress, Mark, Workers};
+use crate::workers::{Image, Ingress, Workers};
 use crate::world::Surroundings;
 
 #[derive(Debug)]
@@ -59,13 +60,13 @@ pub(crate) struct DataPlane {
     to_install: Option<Arc<Replicated>>,
     /// Peers reported down by the protocol thread. This and the next fields are pending inputs to the control thread.
     peers_down: BTreeSet<Name>,
-    uplink: Option<Link>,
     trunks: [Link; 2],
     underlay: Link,
     tunnels_up: Vec<Name>,
     pub(crate) hold: Option<LagHold>,
     is_stopping: bool,
-    has_recent_macs: bool,
+    /// The list of recent MACs has the VMs of the compute host.
+    pub(crate) has_recent_macs: bool,
 }
 
 fn image(
@@ -131,10 +132,9 @@ impl DataPlane {
             installed: None,
             to_install: None,
             peers_down: BTreeSet::new(),
-            uplink: None,
             trunks: [Link::Up; 2],
             underlay: Link::Up,
-            has_recent_macs: disk.has_recent_macs,
+            has_recent_macs: false,
             tunnels_up: Vec::new(),
             hold: None,
             is_stopping: false,
@@ -250,21 +250,50 @@ impl DataPlane {
             reach: around.reach,
             controller: around.controller,
         };
-        self.handle(io, Event::Underlay(underlay));
+        self.hold = self.gateway.follow_underlay(io.own, underlay).hold;
+        self.perform_effects(io);
         self.peers_down = names
             .into_iter()
             .filter(|(_, bfd)| *bfd == Some(false))
             .map(|(name, _)| name)
             .collect();
         (self.trunks, self.underlay) = (around.trunks, around.underlay);
-        if around.members.contains(&VOTERS) && !std::mem::replace(&mut self.has_recent_macs, true) {
-            io.outputs.push(Output::Write(Write::RecentMacs));
-        }
+        self.has_recent_macs |= around.members.contains(&VOTERS);
         self.share_macs(around);
         if self.is_stopping {
-            self.handle(io, Event::Stop);
+            self.stop(io);
+        }
+        if self.compiling.is_some() {
+            self.stand_in(io);
         }
         self.control(io);
+    }
+
+    fn stop(&mut self, io: &mut Io<'_>) {
+        if let Some(exit) = self.gateway.stop(io.own) {
+            self.is_stopping = false;
+            let after = u64::try_from(exit.after.as_nanos()).unwrap();
+            io.outputs.push(Output::Later(after, Task::Leave));
+        }
+        self.perform_effects(io);
+    }
+
+    /// Runs one iteration of the thread that watches the trunks during a compile.
+    fn stand_in(&mut self, io: &mut Io<'_>) {
+        let mut is_any_lost = false;
+        for (id, link) in self.links().filter(|(_, link)| *link == Link::Down) {
+            is_any_lost |=
+                std::mem::replace(&mut self.view.interfaces[id.index()].link, link) != link;
+        }
+        if is_any_lost {
+            self.report_links(io);
+            self.configure_transit(io);
+        }
+        self.tick_transit(io);
+    }
+
+    fn links(&self) -> impl Iterator<Item = (InterfaceId, Link)> + use<> {
+        TRUNKS.into_iter().zip(self.trunks).chain([(UNDERLAY, self.underlay)])
     }
 
     /// Models MAC sync: the VMs of other hosts are known unless those hosts are fenced. A controller supplies the MACs
@@ -337,8 +366,8 @@ impl DataPlane {
     }
 
     fn follow_leases(&mut self, io: &mut Io<'_>) {
-        self.handle(io, Event::Poll);
-        self.handle_with_host(io, |host| Event::Workers { host, have_emptied_queues: true });
+        self.step(io, |_| gateway::Step::Poll);
+        self.step(io, |host| gateway::Step::Workers { host, have_emptied_queues: true });
     }
 
     fn follow_probes(&mut self, io: &mut Io<'_>) {
@@ -355,9 +384,7 @@ impl DataPlane {
                     io.outputs.push(Output::Note(format!("withdraws {trunks:?}, {vids:?}")));
                     io.outputs.extend((trunks.len() + vids.len() > 0).then_some(Output::Withdrawn));
                     (self.view.withdrawn_trunks, self.view.withdrawn_vids) = (trunks, vids);
-                    let host = Host { topology: &self.topology, view: &self.view };
-                    let actions = self.gateway.handle(io.own, Event::Links(host));
-                    self.carry_out(io, actions);
+                    self.report_links(io);
                     self.compile(io, Vec::new());
                 }
                 probing::Action::Faults(faults) => self.handle(io, Event::TrunkFaults(faults)),
@@ -367,9 +394,6 @@ impl DataPlane {
     }
 
     fn follow_peers(&mut self, io: &mut Io<'_>) {
-        if let Some(link) = self.uplink.take() {
-            self.handle_with_host(io, |host| Event::Uplink(link, host));
-        }
         if self.peers_down != self.view.peers_down {
             let before = std::mem::replace(&mut self.view.peers_down, self.peers_down.clone());
             self.tunnels_up.extend(&before - &self.peers_down);
@@ -383,10 +407,10 @@ impl DataPlane {
         let epoch = self.published.epoch;
         if !self.is_quiescent && self.workers.images.iter().all(|image| image.epoch == epoch) {
             self.is_quiescent = true;
-            self.handle_with_host(io, |host| Event::Running(epoch, host.view.leases.as_ref()));
+            self.step(io, |host| gateway::Step::Running(epoch, host.view.leases.as_ref()));
             self.relay.mark_running();
         }
-        self.handle(io, Event::Announce);
+        self.step(io, |_| gateway::Step::Announce);
     }
 
     fn follow_links(&mut self, io: &mut Io<'_>) {
@@ -394,14 +418,12 @@ impl DataPlane {
         let lags_up = self.topology.lags.keys().filter(|_| is_lag_up).cloned().collect();
         let mut has_changed = self.view.lags_up != lags_up;
         self.view.lags_up = lags_up;
-        for (id, link) in TRUNKS.into_iter().zip(self.trunks).chain([(UNDERLAY, self.underlay)]) {
+        for (id, link) in self.links() {
             has_changed |=
                 std::mem::replace(&mut self.view.interfaces[id.index()].link, link) != link;
         }
         if has_changed {
-            let host = Host { topology: &self.topology, view: &self.view };
-            let actions = self.gateway.handle(io.own, Event::Links(host));
-            self.carry_out(io, actions);
+            self.report_links(io);
             self.compile(io, Vec::new());
         }
     }
@@ -450,10 +472,14 @@ impl DataPlane {
     fn take_over(&mut self, io: &mut Io<'_>) {
         self.is_takeover_due = false;
         let (tables, are_current) = (self.published.epoch, self.running == [self.publications; 2]);
-        self.handle(
-            io,
-            Event::Standby(Progress { tables, have_emptied_queues: true, are_current }),
-        );
+        let progress = Progress { tables, have_emptied_queues: true, are_current };
+        let Work { tables, actions } = self.gateway.take_over(io.own, progress);
+        self.perform_effects(io);
+        if let Some(failed_over) = tables {
+            io.outputs.push(Output::Note(format!("{failed_over:?}")));
+            self.send(io, &failed_over);
+        }
+        self.carry_out(io, actions);
         self.wake_takeover(io);
     }
 
@@ -474,101 +500,65 @@ impl DataPlane {
     }
 
     pub(crate) fn handle(&mut self, io: &mut Io<'_>, event: Event<'_>) {
-        let actions = self.gateway.handle(io.own, event);
-        self.carry_out(io, actions);
+        self.gateway.handle(io.own, event);
+        self.perform_effects(io);
     }
 
     fn handle_with_host(&mut self, io: &mut Io<'_>, event: impl FnOnce(Host<'_>) -> Event<'_>) {
+        self.gateway.handle(io.own, event(Host { topology: &self.topology, view: &self.view }));
+        self.perform_effects(io);
+    }
+
+    fn report_links(&mut self, io: &mut Io<'_>) {
+        self.gateway
+            .handle(io.own, Event::Links(Host { topology: &self.topology, view: &self.view }));
+        self.perform_effects(io);
+    }
+
+    fn step(&mut self, io: &mut Io<'_>, step: impl FnOnce(Host<'_>) -> gateway::Step<'_>) {
         let host = Host { topology: &self.topology, view: &self.view };
-        let actions = self.gateway.handle(io.own, event(host));
+        let Work { tables, actions } = self.gateway.control(io.own, step(host));
+        self.perform_effects(io);
+        if let Some(change) = tables {
+            self.change_leases(io, change);
+        }
         self.carry_out(io, actions);
+    }
+
+    pub(crate) fn perform_effects(&mut self, io: &mut Io<'_>) {
+        for effect in self.gateway.take_effects() {
+            match effect {
+                Effect::Deadlines(deadlines) => self.workers.deadlines.extend(deadlines),
+                Effect::SendOrder(order) => {
+                    io.outputs.push(Output::ToMember(member::Event::Order(order)));
+                }
+                Effect::Wake => {
+                    self.wake_takeover(io);
+                    self.wake(io, 100);
+                }
+            }
+        }
+    }
+
+    fn change_leases(&mut self, io: &mut Io<'_>, change: Change) {
+        io.outputs.extend([Output::Write(Write::NeedsLease(change.needs_lease)), Output::Step]);
+        if change.verdicts != self.view.verdicts {
+            io.outputs.push(Output::Note(format!("compiles {:?}", change.verdicts)));
+        }
+        io.outputs.extend(change.leases.as_ref().map(describe).map(Output::Note));
+        self.compile(io, change.flush_scopes());
+        (self.view.leases, self.view.passed_over) = (change.leases, change.passed_over);
+        self.view.verdicts = change.verdicts;
     }
 
     fn carry_out(&mut self, io: &mut Io<'_>, actions: Vec<Action>) {
         for action in actions {
             match action {
-                Action::Deadlines(deadlines) => self.workers.deadlines.extend(deadlines),
-                Action::SendOrder(order) => {
-                    io.outputs.push(Output::ToMember(member::Event::Order(order)));
-                }
-                Action::Wake => {
-                    self.wake_takeover(io);
-                    self.wake(io, 100);
-                }
-                Action::FailOver(failed_over) => {
-                    io.outputs.push(Output::Note(format!("{failed_over:?}")));
-                    self.send(io, &failed_over);
-                }
-                Action::Compile(change) => {
-                    io.outputs.extend([
-                        Output::Write(Write::NeedsLease(change.needs_lease)),
-                        Output::Step,
-                    ]);
-                    if change.verdicts != self.view.verdicts {
-                        io.outputs.push(Output::Note(format!("compiles {:?}", change.verdicts)));
-                    }
-                    io.outputs.extend(change.leases.as_ref().map(describe).map(Output::Note));
-                    self.compile(io, change.flush_scopes());
-                    (self.view.leases, self.view.passed_over) = (change.leases, change.passed_over);
-                    self.view.verdicts = change.verdicts;
-                }
-                Action::SendClaim(outgoing) => self.claims.send(io, *outgoing),
                 Action::TookOver(takeover) => io.outputs.push(Output::TookOver(takeover)),
                 Action::Announce(round) => self.announce(io, &round),
-                Action::Uplink(link) => self.uplink = Some(link),
-                Action::HoldLags(hold) => self.hold = hold,
-                Action::Exit { after, .. } => {
-                    self.is_stopping = false;
-                    io.outputs
-                        .push(Output::Later(u64::try_from(after.as_nanos()).unwrap(), Task::Leave));
-                }
                 Action::MarkQueues | Action::BeginWatch | Action::EndWatch => {}
             }
         }
-    }
-
-    fn announce(&mut self, io: &mut Io<'_>, round: &Round) {
-        io.outputs.push(Output::Note(format!("announces {round:?}")));
-        let Image { tables, numbering, fids, .. } = &*self.published;
-        let plan = Plan::new(Site { topology: &self.topology, numbering, tables }, round);
-        let mut audiences = Vec::new();
-        for (&(fid, mac), &port) in &self.workers.macs {
-            let both = [plan.for_gained(fid, port), plan.for_lost(fid, port)];
-            audiences.extend(both.into_iter().flatten().map(|audience| (fid, mac, audience)));
-        }
-        for mac in traffic::vms(VOTERS).filter(|_| self.has_recent_macs) {
-            for bridge in self.topology.bridges.keys().cloned() {
-                let address = MacAddr::from_u64(mac.into()).try_into().unwrap();
-                let recent = RecentMac {
-                    bridge,
-                    mac: address,
-                    side: MacSide::Overlay,
-                    expires: Duration::MAX,
-                };
-                let is_new = |fid| audiences.iter().all(|one| (one.0, one.1) != (fid, mac));
-                let found = plan.for_recent(&recent).filter(|(fid, _)| is_new(*fid));
-                audiences.extend(found.map(|(fid, audience)| (fid, mac, audience)));
-            }
-        }
-        let mut frames = 0;
-        for (fid, mac, audience) in audiences {
-            let Some(vlan) = fids.iter().position(|one| *one == Some(fid)) else { continue };
-            let is_reached = round.number > 0 && self.workers.reached.contains(&(fid, mac));
-            let Some(ports) = audience.in_round(round, is_reached) else { continue };
-            if matches!(audience, Audience::Fabric(_)) && !is_reached && !round.is_late {
-                self.workers.reached.remove(&(fid, mac));
-            }
-            let frame = Frame { vlan, source: mac, destination: BROADCAST, number: 0 };
-            let mark = Mark {
-                is_redirected: matches!(audience, Audience::Gateways(_)),
-                ..Mark::default()
-            };
-            for to in ports {
-                self.workers.inject(io, fid, *to, mark, frame);
-            }
-            frames += ports.len();
-        }
-        self.handle(io, Event::Announced(Duration::from_micros(100 * frames as u64)));
     }
 }
 

@@ -27,22 +27,12 @@ pub(crate) struct Disk {
     pub(crate) store: Option<Arc<Replicated>>,
     pub(crate) needs_lease: bool,
     pub(crate) is_alone: bool,
-    /// Whether the stored list of recent MACs includes the VMs of the compute host.
-    pub(crate) has_recent_macs: bool,
 }
 
 impl Disk {
     /// Creates a disk with a node file and a site file, but no state folder.
     pub(crate) const fn new(name: usize, site: Arc<Topology>) -> Self {
-        Self {
-            name,
-            site,
-            identity: None,
-            store: None,
-            needs_lease: false,
-            is_alone: false,
-            has_recent_macs: false,
-        }
+        Self { name, site, identity: None, store: None, needs_lease: false, is_alone: false }
     }
 }
 
@@ -52,7 +42,6 @@ pub(crate) enum Write {
     Site(Arc<Topology>),
     NeedsLease(bool),
     Alone(bool),
-    RecentMacs,
 }
 
 impl World {
@@ -76,7 +65,6 @@ impl World {
             Write::Site(site) => disk.site = site,
             Write::NeedsLease(needs_lease) => disk.needs_lease = needs_lease,
             Write::Alone(is_alone) => disk.is_alone = is_alone,
-            Write::RecentMacs => disk.has_recent_macs = true,
         }
     }
 

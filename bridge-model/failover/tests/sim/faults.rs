@@ -12,13 +12,14 @@ use self::Kind::{
     Partition, Pause, PortDead, PortMute, Pruned, Stop, Trunk, TrunkDrill,
 };
 pub(crate) use self::kinds::{KINDS, Kind, OF_A_PORT, POWER_OFF, SILENT};
+use crate::gaps::Bound;
 use crate::scenarios::Script;
 use crate::site::{Arbitration, Bfd, EXTERNAL, Layout, VOTERS};
 use crate::support::{MS, Random};
 use crate::{lease_faults, rebalance, tree};
 
-/// The time by which a fault of a port is found and its VLANs have moved, in milliseconds on the default timers.
-pub(crate) const PORT_FOUND: u64 = 8000;
+/// The time between two changes of [`Kind::Churn`], in milliseconds on the default timers.
+pub(crate) const CHURN: u64 = 700;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Fault {
@@ -71,7 +72,7 @@ pub(crate) enum Class {
     NoController,
     /// A controller fails, with any other fault.
     ControllerAndOther,
-    /// A gateway dies while every host is in a long compile.
+    /// A gateway dies or loses a link while every host is in a long compile.
     WhileCompiling,
     /// Any two faults during a stream of changes.
     TwoAmidChanges,
@@ -139,6 +140,14 @@ pub(crate) enum Class {
     /// One fault in [`Layout::Span`], and its repair.
     Span,
     SpanThree,
+    /// A switch port lacks a VLAN while another is added and removed.
+    PortAmidChanges,
+    /// A VM's floods exceed the storm control of the forwarder's switch port.
+    Storm,
+    /// One gateway is stopped, drained or fails just after the other has started or been repaired.
+    AfterRepair,
+    /// Each direction of each link fails, and each voter restarts, on its own. Only safety is checked.
+    Links,
 }
 
 /// The gateways expected to forward at the end of a run, among those that run, have a trunk and are not drained.
@@ -195,7 +204,11 @@ impl Class {
                 &[Layout::Pair, Layout::Pair, Layout::Mlag, Layout::Stp]
             }
             Self::Anycast | Self::EquallySilent => &[Layout::Pair, Layout::Mlag],
-            Self::Port | Self::PortAndOther => &[Layout::Pair, Layout::Trio, Layout::Stp],
+            Self::Port | Self::PortAndOther | Self::PortAmidChanges => {
+                &[Layout::Pair, Layout::Trio, Layout::Stp]
+            }
+            Self::Storm | Self::Links => &[Layout::Pair, Layout::Pair, Layout::Trio],
+            Self::AfterRepair => &[Layout::Pair, Layout::Pair, Layout::Mlag, Layout::Stp],
             Self::TwoDrains => &[Layout::Trio],
             Self::Ring | Self::RingThree => &[Layout::Ring],
             Self::Span | Self::SpanThree => &[Layout::Span],
@@ -211,7 +224,7 @@ impl Class {
     }
 
     pub(crate) const fn is_about_a_port(self) -> bool {
-        matches!(self, Self::Port | Self::PortAndOther)
+        matches!(self, Self::Port | Self::PortAndOther | Self::PortAmidChanges)
     }
 
     pub(crate) const fn watches_next_hops(self) -> bool {
@@ -320,6 +333,12 @@ impl Plan {
         changed.unwrap_or(self.timers)
     }
 
+    /// Whether the site has the VLAN of [`Kind::Churn`] at time `now`.
+    pub(crate) fn has_third_vlan(&self, now: u64) -> bool {
+        let churn = self.faults.iter().find(|one| one.kind == Kind::Churn && one.end > Some(now));
+        churn.is_some_and(|one| now >= one.begin && now / self.scaled(CHURN) % 2 == 1)
+    }
+
     pub(crate) fn timing(&self) -> Timing {
         Timing::of(self.timers)
     }
@@ -343,7 +362,7 @@ impl Plan {
     pub(crate) fn end(&self) -> u64 {
         let detection = match self.class {
             class if class.watches_next_hops() => self.silence_found(),
-            class if class.is_about_a_port() => self.scaled(PORT_FOUND),
+            class if class.is_about_a_port() => self.scaled(Bound::MissingVlan.ms()),
             _ => 0,
         };
         self.last_change()
@@ -420,7 +439,7 @@ impl Plan {
             }
             Class::Rebalance | Class::RebalanceAndOther => rebalance::faults(self, start, random),
             Class::Vacancy => self.vacancy(one, start, random),
-            Class::WhileCompiling => vec![permanent(Crash, one, 0)],
+            Class::WhileCompiling => vec![permanent(random.pick(&[Crash, Trunk, Dark]), one, 0)],
             Class::Two | Class::Anycast | Class::ProbedTwo | Class::TwoAmidChanges => {
                 self.several(&[&KINDS, &KINDS], start, random)
             }

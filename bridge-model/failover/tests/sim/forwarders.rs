@@ -9,9 +9,6 @@ use crate::site::{Arbitration, HOSTS};
 use crate::support::MS;
 use crate::world::World;
 
-/// The longest gap of a fail-over or a hand-over, in milliseconds on the default timers.
-const HAND_OVER: u64 = 400;
-
 /// A change of a VLAN's forwarder.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Move {
@@ -27,14 +24,10 @@ pub(crate) struct Forwarders {
     pub(crate) overlap: Option<String>,
     /// The periods in which a VLAN had two forwarders as allowed by the first limit in `docs/design/claims.md`.
     pub(crate) split_brains: Vec<Range<u64>>,
-    /// The first outage after [`Plan::seamless_from`](crate::faults::Plan::seamless_from).
-    pub(crate) outage: Option<String>,
     /// For each VLAN, the past periods without a forwarder.
     gaps: [Vec<Range<u64>>; 2],
     /// For each VLAN, when forwarding ended, or when it ends unless a deadline is extended.
     covered_until: [u64; 2],
-    /// When each VLAN was last seen to have a working forwarder.
-    up_at: [u64; 2],
     /// For each pair of gateways, the time until which they may be unaware of each other's claims.
     apart_until: [[u64; HOSTS]; HOSTS],
 }
@@ -97,20 +90,6 @@ impl World {
             self.forwards(host, vlan) && self.has_trunk(host) && !self.has(host, &[Kind::Dark])
         };
         !self.plan.layout.gateways().any(works)
-    }
-
-    pub(crate) fn note_outages(&mut self) {
-        let Some(from) = self.plan.seamless_from else { return };
-        for vlan in 0..2 {
-            let since = self.forwarders.up_at[vlan].max(from);
-            if !self.is_down(vlan) {
-                self.forwarders.up_at[vlan] = self.now;
-            } else if self.now > since + self.plan.scaled(HAND_OVER) {
-                self.forwarders
-                    .outage
-                    .get_or_insert_with(|| format!("VLAN {vlan} is down from {} ms", since / MS));
-            }
-        }
     }
 
     fn note_overlap(&mut self, host: usize, other: usize, vlan: usize) {

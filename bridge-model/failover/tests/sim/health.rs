@@ -4,8 +4,8 @@
 use bridge_model::assignment::DfPair;
 use bridge_model::catalog::condition::{Reason, Severity};
 use bridge_model::types::Name;
+use failover::Host;
 use failover::coverage::{Impact, Reachability, Subject};
-use failover::gateway::Host;
 
 use crate::cluster::ORIGINAL;
 use crate::faults::Kind;
@@ -24,7 +24,7 @@ impl World {
     }
 
     /// Returns an error for which `host` is FAILED, with its VMs running or off.
-    fn failure(&self, host: usize, has_open_port: bool) -> Option<Reason> {
+    pub(crate) fn failure(&self, host: usize, has_open_port: bool) -> Option<Reason> {
         let (process, plane) = (self.hosts[host].process.as_ref()?, self.data_plane(host)?);
         let is_isolated = |peer: &usize| {
             !self.connects(host, *peer)

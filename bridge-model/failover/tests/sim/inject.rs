@@ -3,7 +3,7 @@
 use bridge_model::replicated::{Action, NodeId};
 
 use crate::cluster::ORIGINAL;
-use crate::faults::{Fault, Kind, POWER_OFF};
+use crate::faults::{CHURN, Fault, Kind, POWER_OFF};
 use crate::process::Task;
 use crate::site::{self, HOSTS};
 use crate::support::MS;
@@ -57,6 +57,7 @@ impl World {
             Kind::ForwardAlone => self.run_task(host, None, Task::ForwardAlone(true)),
             Kind::Rebalance => self.rebalance(host),
             Kind::Forgery => self.forge(),
+            Kind::Storm(_) => self.send_storm(),
             _ => self.command(kind, host),
         }
     }
@@ -72,7 +73,7 @@ impl World {
             _ if kind == Kind::Stop || POWER_OFF.contains(&kind) => self.start(host),
             Kind::Drain | Kind::ForcedDrain => self.command(Kind::Undrain, host),
             Kind::ForwardAlone => self.run_task(host, None, Task::ForwardAlone(false)),
-            Kind::Retime(_) => self.command(kind, host),
+            Kind::Retime(_) | Kind::Churn => self.command(kind, host),
             _ => {}
         }
     }
@@ -91,13 +92,15 @@ impl World {
             Kind::DeleteOtherTrunks => {
                 self.cluster_of(host).and_then(|cluster| self.apply_site(cluster, &[host]))
             }
-            Kind::Retime(_) => {
+            Kind::Retime(_) | Kind::Churn => {
                 self.apply_site(ORIGINAL, &self.plan.layout.gateways().collect::<Vec<_>>())
             }
             _ => Some(()),
         };
         if done.is_none() {
             self.at(self.now + 100 * MS, SimEvent::Command(kind, host));
+        } else if kind == Kind::Churn && self.has(host, &[kind]) {
+            self.at(self.now + self.plan.scaled(CHURN), SimEvent::Command(kind, host));
         }
     }
 

@@ -2,6 +2,8 @@
 //! against models of threads, workers, networks and the log. `./scripts/sim --failover` runs many seeds.
 
 #[cfg(test)]
+mod announcements;
+#[cfg(test)]
 mod calm;
 #[cfg(test)]
 mod checks;
@@ -16,11 +18,15 @@ mod data_plane;
 #[cfg(test)]
 mod disk;
 #[cfg(test)]
+mod excuses;
+#[cfg(test)]
 mod faults;
 #[cfg(test)]
 mod forgery;
 #[cfg(test)]
 mod forwarders;
+#[cfg(test)]
+mod gaps;
 #[cfg(test)]
 mod health;
 #[cfg(test)]

@@ -220,12 +220,18 @@ impl World {
     }
 
     pub(crate) fn flood_probe(&mut self, from: usize, probe: Probe) {
+        if self.is_throttled(from) {
+            return;
+        }
         for host in self.receivers(from, site::vlan(probe.vid), None) {
             self.transmit(SimEvent::Task(host, None, Task::Probe(TRUNK, probe)));
         }
     }
 
     pub(crate) fn flood_claim(&mut self, from: usize, vlan: usize, payload: &Rc<[u8]>) {
+        if from < HOSTS && self.is_throttled(from) {
+            return;
+        }
         for host in self.receivers(from, vlan, None) {
             let trunk = self.plan.layout.trunk(self.hosts[host].disk.name);
             let task = Task::Claim(Source::Trunk(trunk, site::vids()[vlan]), Rc::clone(payload));

@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bridge_model::types::{InterfaceId, Name, VlanId};
-use failover::gateway::{Gateway, Host};
-use failover::probing::{Action, Counters, Event, Probe, Prober, Report, Sighting};
+use failover::Host;
+use failover::gateway::Gateway;
+use failover::probing::{Action, Counters, Event, Origin, Probe, Prober, Report, Sighting};
 
 use crate::faults::Kind;
-use crate::site;
-use crate::traffic::{BROADCAST, Frame, SERVER};
-use crate::world::World;
+use crate::site::{self, VOTERS};
+use crate::support::MS;
+use crate::traffic::{self, BROADCAST, FABRIC, Frame, SERVER};
+use crate::world::{SimEvent, World};
 
 /// The index of the VLAN that [`Kind::Pruned`] removes from a switch port.
 pub(crate) const PRUNED: usize = 1;
@@ -56,9 +58,13 @@ impl Probes {
         let Some((trunk, counters)) = self.trunks.get_mut(&id) else { return };
         counters.data += 1;
         if self.prober.is_in_doubt(trunk) {
-            let is_physical_flood =
-                now >= forwards_until && (frame.source, frame.destination) == (SERVER, BROADCAST);
-            let sighting = Sighting { vid: self.vids[frame.vlan], is_physical_flood };
+            let origin = match (frame.source, frame.destination) {
+                _ if now < forwards_until => Origin::Unknown,
+                (SERVER, BROADCAST) => Origin::PhysicalFlood,
+                (source, _) if traffic::location(source) != FABRIC => Origin::Overlay,
+                _ => Origin::Unknown,
+            };
+            let sighting = Sighting { vid: self.vids[frame.vlan], origin };
             self.prober.handle(now, Event::Frame(trunk, sighting));
         }
     }
@@ -67,7 +73,7 @@ impl Probes {
         if !self.prober.is_due(now) {
             return Vec::new();
         }
-        let readings = self.prober.readings(gateway, self.trunks.values().cloned().collect());
+        let readings = gateway.readings(&self.prober, self.trunks.values().cloned().collect());
         self.prober.handle(now, Event::Round(&readings))
     }
 }
@@ -86,6 +92,27 @@ impl World {
         !self.has(port, &[Kind::PortDead, Kind::PortDeaf])
             && !is_apart
             && self.port_carries(port, vlan, Kind::PrunedDeaf)
+    }
+
+    /// Whether storm control drops a probe or claim from `port`, as it does while that port floods for [`Kind::Storm`].
+    pub(crate) fn is_throttled(&mut self, port: usize) -> bool {
+        let Some(percent) = self.storm().filter(|_| self.forwards(port, 0)) else { return false };
+        self.random.below(100) < percent
+    }
+
+    fn storm(&self) -> Option<u64> {
+        self.hosts[VOTERS].faults.iter().find_map(|kind| match kind {
+            Kind::Storm(percent) => Some(*percent),
+            _ => None,
+        })
+    }
+
+    /// Sends those floods of [`Kind::Storm`] that the switch lets through.
+    pub(crate) fn send_storm(&mut self) {
+        if self.storm().is_some_and(|percent| percent < 100) {
+            self.send(0, traffic::vms(VOTERS).start, BROADCAST);
+            self.soon(10 * MS, 30 * MS, SimEvent::Storm);
+        }
     }
 
     fn port_carries(&self, port: usize, vlan: usize, one_way: Kind) -> bool {

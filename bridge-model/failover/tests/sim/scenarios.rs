@@ -7,8 +7,9 @@ use crate::faults::Kind::{
     OldDisk, Pause, Refound, Remove, Stop, TornDisk, Trunk, TrunkSwitch, UnderlayDeaf,
     UnderlayMute, UnderlaySwitch,
 };
-use crate::faults::{Class, Expectation, Fault, Kind, OF_A_PORT, PORT_FOUND, Plan, Trigger};
-use crate::site::{Arbitration, Bfd, HOSTS, Layout, WITNESS};
+use crate::faults::{Class, Expectation, Fault, Kind, OF_A_PORT, Plan, Trigger};
+use crate::gaps::Bound;
+use crate::site::{Arbitration, Bfd, HOSTS, Layout, VOTERS, WITNESS};
 use crate::support::{MS, Random};
 
 const SWITCHES: [Kind; 3] = [ManagementSwitch, UnderlaySwitch, TrunkSwitch];
@@ -48,6 +49,10 @@ impl<'a> Script<'a> {
             Class::SilentUnderlay | Class::SilentUnderlayAndOther => script.silent_underlay(),
             Class::EquallySilent => script.equally_silent(),
             Class::Port | Class::PortAndOther => script.port(),
+            Class::PortAmidChanges => script.port_amid_changes(),
+            Class::Storm => script.storm(),
+            Class::AfterRepair => script.after_repair(),
+            Class::Links => script.links(),
             _ => {}
         }
         // Expect no forwarding from a full clone without a witness: the clone replaces a gateway that stays silent, and
@@ -358,12 +363,75 @@ impl<'a> Script<'a> {
         self.plan.has_probes = self.maybe();
         let port = self.begin(&OF_A_PORT, self.one);
         if self.plan.class == Class::PortAndOther {
-            self.wait(0, PORT_FOUND);
+            self.wait(0, Bound::MissingVlan.ms());
             (0..2).for_each(|_| self.then_any(&OF_A_GATEWAY));
         }
         if self.maybe() {
-            self.wait(0, 2 * PORT_FOUND);
+            self.wait(0, 2 * Bound::MissingVlan.ms());
             self.end(port);
+        }
+    }
+
+    fn port_amid_changes(&mut self) {
+        self.maybe_two_boxes();
+        self.plan.has_probes = self.maybe();
+        self.begin(&[Kind::Pruned], self.one);
+        let churn = self.begin(&[Kind::Churn], 0);
+        self.now += self.plan.scaled(Bound::MissingVlan.ms() + 500);
+        self.end(churn);
+    }
+
+    fn storm(&mut self) {
+        self.maybe_two_boxes();
+        self.plan.has_probes = self.maybe();
+        let storm = self.begin(&[80, 95, 100].map(Kind::Storm), VOTERS);
+        self.wait(8000, 10_000);
+        self.end(storm);
+    }
+
+    fn after_repair(&mut self) {
+        self.maybe_two_boxes();
+        let kinds = [Stop, Drain, Trunk, Dark, Crash];
+        let kinds = &kinds[..if self.plan.arbitration == Arbitration::None { 4 } else { 5 }];
+        self.temporary(kinds, self.one);
+        let most = self.random.pick(&[100, 1500]);
+        self.after_all(0, most);
+        let second = self.begin(kinds, self.other);
+        // A stop and a drain wait for a sibling, once they have heard of it.
+        if matches!(self.plan.faults[second].kind, Stop | Drain)
+            && self.now > self.plan.faults[0].end.unwrap() + self.plan.scaled(300)
+            && self.plan.faults[0].kind != Crash
+        {
+            self.expect_no_outage();
+        }
+    }
+
+    /// Most runs begin with a VLAN that a sibling has adopted by rule CL8.
+    fn links(&mut self) {
+        self.plan.has_probes = self.maybe();
+        if self.random.below(4) > 0 {
+            self.begin(&[Kind::Pruned], self.one);
+            self.wait(5500, 7000);
+        }
+        let cuts = (0..VOTERS).flat_map(|from| (0..VOTERS).map(move |to| (from, to)));
+        let mut faults: Vec<(Kind, usize, u64)> = cuts
+            .filter(|(from, to)| from != to)
+            .map(|(from, to)| (Kind::Cut(to), from, if from + to == 1 { 75 } else { 10 }))
+            .collect();
+        faults.extend(
+            [0, 1]
+                .into_iter()
+                .flat_map(|host| [(Kind::ToSibling, host, 75), (Kind::Apart, host, 60)]),
+        );
+        faults.extend((0..VOTERS).map(|host| (Crash, host, 20)));
+        let start = self.now;
+        for (kind, host, percent) in faults {
+            if self.random.below(100) < percent {
+                self.now = start + self.time(0, if kind == Crash { 3000 } else { 600 });
+                let fault = self.begin(&[kind], host);
+                self.now += if kind == Crash { self.any_time() } else { self.time(1500, 4000) };
+                self.end(fault);
+            }
         }
     }
 

@@ -209,18 +209,23 @@ fn text(plan: &Plan, now: u64, gateways: &[usize]) -> String {
     });
     let (tunnels, on_silence) =
         (tunnels.unwrap_or_default(), plan.arbitration == Arbitration::Silence);
+    let (third_bridge, third_link) = if plan.has_third_vlan(now) {
+        (", {name: b2, vni: 5002}", ", {gatewayBridge: gw, vid: 4000, bridge: b2}")
+    } else {
+        ("", "")
+    };
     let interval = timers.heartbeat_interval().as_millis();
     let multiplier = timers.lease().as_millis() / interval;
     format!(
         "hosts: [{hosts}]
 tunnelZones: [{{name: dc, kind: vxlan, hosts: [{names}]}}]
-bridges: [{{name: b0, vni: 5000}}, {{name: b1, vni: 5001}}]
+bridges: [{{name: b0, vni: 5000}}, {{name: b1, vni: 5001}}{third_bridge}]
 accessPorts: [{ports}]
 gatewayBridges: [{{name: gw, mode: {mode}, trunkProbes: {probes}, failoverWithoutWitness: {on_silence}}}]
 tunnels: [{tunnels}]
 lags: [{lags}]
 trunks: [{trunks}]
-vlanLinks: [{{gatewayBridge: gw, vid: {a}, bridge: b0}}, {{gatewayBridge: gw, vid: {b}, bridge: b1}}]
+vlanLinks: [{{gatewayBridge: gw, vid: {a}, bridge: b0}}, {{gatewayBridge: gw, vid: {b}, bridge: b1}}{third_link}]
 failover: {{heartbeatInterval: {interval}ms, multiplier: {multiplier}}}"
     )
 }

@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bridge_model::types::Name;
+use failover::Host;
 use failover::claims::Cause;
 use failover::coverage::{
     self, Coverage, Evidence, FRESH, HOLD, LegState, MemberReport, Monitor, Observer, VlanState,
 };
-use failover::gateway::Host;
 
 use crate::checks::Verdict;
 use crate::cluster::ORIGINAL;
 use crate::data_plane::DataPlane;
-use crate::faults::{Class, Kind, SILENT};
+use crate::faults::{Class, Kind};
 use crate::site::{self, Arbitration, HOSTS, Layout, VOTERS};
 use crate::support::MS;
 use crate::world::{SimEvent, World};
@@ -27,6 +27,14 @@ pub(crate) struct Status {
     reports: BTreeMap<Name, (Duration, MemberReport)>,
     monitor: Monitor,
     pub(crate) coverage: Coverage,
+}
+
+/// The periods in which some member's status is wrong.
+#[derive(Debug, Default)]
+pub(crate) struct Untruth {
+    /// When all members were last right.
+    true_at: u64,
+    violation: Option<String>,
 }
 
 impl DataPlane {
@@ -44,7 +52,7 @@ impl DataPlane {
             self.workers.deadlines.get(slot).is_none_or(|end| now < *end)
         });
         let own = plane.forwarded_on(&trunks);
-        let reached = coverage::trunk_hosts(&self.topology)
+        let reached = failover::trunk_hosts(&self.topology)
             .into_iter()
             .filter(|host| !self.view.peers_down.contains(*host));
         let known = self.gateway.peer_claims().into_iter().chain([(self.view.host.clone(), own)]);
@@ -67,6 +75,31 @@ impl World {
             }
         }
         self.at(self.now + INTERVAL, SimEvent::Status);
+        if self.plan.tree.is_none() {
+            self.judge_status();
+        }
+    }
+
+    fn judge_status(&mut self) {
+        let since = self.untruth.true_at.max(self.plan.ready());
+        let Some(what) = self.wrong_status() else {
+            self.untruth.true_at = self.now;
+            return;
+        };
+        // Each event may make status wrong in a new way.
+        let events = self.plan.faults.iter().flat_map(|one| [Some(one.begin), one.end]).flatten();
+        let since = events.filter(|at| *at <= self.now).fold(since, u64::max);
+        if self.now > since + self.plan.longest_gap(since, self.now) + self.status_delay() {
+            self.untruth.violation.get_or_insert_with(|| format!("from {} ms: {what}", since / MS));
+        }
+    }
+
+    /// The time that status may lag behind what the gateways know.
+    fn status_delay(&self) -> u64 {
+        // A second faulty port shows only when the evidence that it received has expired.
+        let stale = self.plan.timing().probe_evidence()
+            * u32::from(self.plan.class == Class::PortsAndOther);
+        u64::try_from((stale + FRESH + HOLD).as_nanos()).unwrap() + 4 * INTERVAL
     }
 
     fn report(&mut self, host: usize) {
@@ -102,7 +135,7 @@ impl World {
     }
 
     fn loses_frames(&self, vlan: usize) -> bool {
-        let passes = |host| self.forwards(host, vlan) && self.port_passes(host, vlan);
+        let passes = |host| self.forwards(host, vlan) && self.has_path(host, vlan);
         self.is_down(vlan) || !self.plan.layout.gateways().any(passes)
     }
 
@@ -128,27 +161,23 @@ impl World {
         let gateways = || self.plan.layout.gateways();
         let sees_all = gateways().all(|one| self.connects(host, one));
         let can_know = sees_all || coverage.evidence.unknown.is_empty();
-        let works = |one: &usize| self.port_passes(*one, vlan) && self.has_underlay(*one);
+        let works = |one: &usize| self.has_path(*one, vlan);
         let is_seen_working = gateways()
             .filter(works)
             .any(|one| self.forwards(one, vlan) && self.connects(host, one));
-        // Probes need a second trunk, and the underlay for their reports.
-        let is_probed =
-            sees_all && gateways().all(|one| self.has_trunk(one) && self.has_underlay(one));
+        let is_probed = sees_all && self.is_probed();
+        let is_compared = sees_all && gateways().any(|one| self.has_underlay(one));
         let is_backup = |one: &usize| {
-            self.has_trunk(*one) && !self.is_drained(*one) && (!is_probed || works(one))
+            self.has_trunk(*one)
+                && !self.is_drained(*one)
+                && (!is_probed || works(one))
+                && (!is_compared || self.has_underlay(*one))
         };
-        // Only a working trunk can show that a forwarder is mute, or that a VLAN is missing and not just idle.
-        let is_alone = |one| gateways().all(|other| other == one || self.has(other, &SILENT));
-        let hides_loss = |one| {
-            self.has(one, &[Kind::PortMute]) || self.has(one, &[Kind::Pruned]) && is_alone(one)
-        };
-        let is_hidden = !gateways().any(|one| works(&one))
-            && gateways().any(|one| self.forwards(one, vlan) && hides_loss(one));
-        // Once the other ports have taken the blame, a dead one looks like one on an idle network.
-        let is_last = !gateways().any(|one| works(&one))
-            && verdict.legs.iter().all(|leg| leg.passes() || leg.state == LegState::Silent);
-        let is_visible = is_probed && !is_hidden && !is_last;
+        let is_last = verdict.legs.iter().all(|leg| leg.passes() || leg.state == LegState::Silent);
+        // No excuse covers the word "observed" for a port that loses frames.
+        let is_visible = self.loss_excuse(host, vlan, is_last).is_none()
+            || verdict.are_legs_observed()
+                && !gateways().any(|one| self.forwards(one, vlan) && self.port_passes(one, vlan));
         match verdict.state {
             VlanState::Down => is_seen_working.then_some("false alarm"),
             VlanState::Duplicated => {
@@ -159,9 +188,7 @@ impl World {
                 let is_whole = sees_all && gateways().all(|one| works(&one));
                 (is_whole && is_seen_working && !verdict.is_doubtful()).then_some("needless doubt")
             }
-            _ if self.loses_frames(vlan) && (is_visible || verdict.are_legs_observed()) => {
-                Some("unnoticed loss")
-            }
+            _ if self.loses_frames(vlan) && is_visible => Some("unnoticed loss"),
             VlanState::Redundant => {
                 (gateways().filter(is_backup).count() < 2).then_some("missing backup")
             }
@@ -173,17 +200,14 @@ impl World {
     }
 }
 
-/// Checks that every member's verdicts and health match what happens to frames, once reports and probes have had their time.
+/// Checks that every member's verdicts and health match what happens to frames, throughout the run and at its end.
 pub(crate) fn status_matches_forwarding(world: &mut World) -> Verdict {
-    // A second faulty port shows only when the evidence that it received has expired.
-    let stale =
-        world.plan.timing().probe_evidence() * u32::from(world.plan.class == Class::PortsAndOther);
-    let delay = u64::try_from((stale + FRESH + HOLD).as_nanos()).unwrap() + 4 * INTERVAL;
+    let delay = world.status_delay();
     let deadline = world.now.max(world.plan.last_change() + world.plan.scaled(1000)) + delay;
     while world.wrong_status().is_some() && world.now < deadline {
         world.run_until(world.now + INTERVAL);
     }
-    world.wrong_status().map_or(Ok(()), Err)
+    world.untruth.violation.take().or_else(|| world.wrong_status()).map_or(Ok(()), Err)
 }
 
 /// Checks that gateways of two clusters both report the conflict if one of them holds leases, and that gateways of one

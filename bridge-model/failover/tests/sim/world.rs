@@ -13,12 +13,14 @@ use failover::member::Failed;
 use crate::cluster::Cluster;
 use crate::data_plane::DataPlane;
 use crate::disk::Disk;
-use crate::faults::{Class, Fault, Kind, PORT_FOUND, POWER_OFF, Plan};
+use crate::faults::{Class, Fault, Kind, POWER_OFF, Plan};
 use crate::forwarders::Forwarders;
+use crate::gaps::{Bound, Gaps};
 use crate::paths::Message;
 use crate::process::{Io, Output, Process, Task};
 use crate::silence::NextHops;
 use crate::site::{self, Arbitration, HOSTS, VOTERS, WITNESS};
+use crate::status::Untruth;
 use crate::support::{Clock, MS, Random};
 use crate::traffic::{self, BROADCAST, FABRIC, Frame, Ledger, SERVER, Switch};
 use crate::tree::{self, Payload, Switches};
@@ -55,6 +57,7 @@ pub(crate) enum SimEvent {
     Switch(usize, Frame),
     Tree(tree::Event),
     Traffic,
+    Storm,
     Forge,
     Status,
 }
@@ -93,6 +96,8 @@ pub(crate) struct World {
     /// The MAC of each VM, and the time at which the VM stops sending.
     vms: Vec<(u8, u64)>,
     pub(crate) forwarders: Forwarders,
+    pub(crate) gaps: Gaps,
+    pub(crate) untruth: Untruth,
     pub(crate) takeovers: Vec<(usize, Takeover)>,
     /// Each host whose trunk was withdrawn by trunk probes.
     pub(crate) withdrawals: Vec<usize>,
@@ -132,6 +137,8 @@ impl World {
             ledger: Ledger::default(),
             vms,
             forwarders: Forwarders::default(),
+            gaps: Gaps::default(),
+            untruth: Untruth::default(),
             takeovers: Vec::new(),
             withdrawals: Vec::new(),
 
@@ -192,6 +199,7 @@ impl World {
                     self.transmit(SimEvent::Task(host, Some(run), Task::Answer(index)));
                 }
                 SimEvent::Status => self.review_status(),
+                SimEvent::Storm => self.send_storm(),
                 SimEvent::Forge => self.forge(),
                 SimEvent::Switch(port, frame) => self.switch(port, frame),
                 SimEvent::Tree(event) => self.run_tree(event),
@@ -257,7 +265,7 @@ impl World {
 
     fn surroundings(&mut self, host: usize) -> Surroundings {
         self.note_contacts(host);
-        self.note_outages();
+        self.watch_gaps();
         let log = self.replicate(host);
         let members: Vec<usize> =
             (0..HOSTS).filter(|one| *one != host && self.connects(host, *one)).collect();
@@ -386,7 +394,7 @@ impl World {
         // With trunk probes, keep sending for longer: locating a faulty switch port needs other traffic for as long as
         // the fault lasts.
         let lasts = match self.plan.class {
-            class if class.is_about_a_port() => 4400 + PORT_FOUND,
+            class if class.is_about_a_port() => 4400 + Bound::MissingVlan.ms(),
             Class::PortsAndOther => 20_000,
             class if class.has_probes() => 4400,
             _ => 2600,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::compile::BridgePortRoute;
+use bridge_model::topology::StaticKey;
 use bridge_model::types::{BridgePortId, Fid, IndividualMac, MacAddr};
 use failover::announce::{Audience, Backlog, Plan, Queries, Site};
 use failover::gateway::Round;
@@ -122,6 +123,21 @@ impl Announcer {
         });
         frames.extend(self.recent(&plan, &round).into_iter().filter(|frame| !frame.is_for_trunk));
         self.queue(frames);
+    }
+
+    /// Floods a RARP frame for each of these static MACs that is behind a port of this host, as its end host would.
+    pub(super) fn announce_static(&self, macs: &[StaticKey]) {
+        if macs.is_empty() {
+            return;
+        }
+        let (site, learning) = (self.shared.site(), self.shared.learning.lock());
+        let frames = macs.iter().filter_map(|key| {
+            let fid = site.numbering.fid_of_bridge(&key.bridge, None)?;
+            let port = learning.learner.get(fid, key.mac)?.bridge_port;
+            let is_here = matches!(site.route(fid, port)?, BridgePortRoute::Port { .. });
+            is_here.then(|| (fid, port, Content::RarpFrom(key.mac.get())))
+        });
+        (self.send)(frames.collect());
     }
 
     fn queue(&self, frames: Vec<Rarp>) {

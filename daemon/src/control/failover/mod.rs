@@ -11,8 +11,9 @@ use std::thread::JoinHandle;
 use bridge_model::compile::Leases;
 use bridge_model::topology::{Kind, VlanSet};
 use bridge_model::types::Name;
-use failover::announce::{MlagSiblings, TrunkMoves, TrunkVids, vids_of_peer};
-use failover::gateway::{self, Action, Change, Event, Gateway, Host};
+use failover::Host;
+use failover::announce::{MlagSiblings, StaticMoves, TrunkMoves, TrunkVids, vids_of_peer};
+use failover::gateway::{self, Action, Change, Event, Gateway, Step, Work};
 use fwd_worker::WorkerHandle;
 
 use self::announcements::Announcer;
@@ -35,6 +36,7 @@ pub(super) struct FailoverDriver {
     takeover: Option<JoinHandle<()>>,
     claims: Option<ClaimsThread>,
     trunk_moves: TrunkMoves,
+    static_moves: StaticMoves,
     mlag_siblings: MlagSiblings,
 }
 
@@ -63,6 +65,7 @@ impl FailoverDriver {
             takeover,
             claims,
             trunk_moves: TrunkMoves::default(),
+            static_moves: StaticMoves::default(),
             mlag_siblings: MlagSiblings::default(),
         })
     }
@@ -87,12 +90,13 @@ impl FailoverDriver {
 impl Control {
     /// Polls the fail-over state machine, and compiles its forwarding decisions once they are due.
     pub(super) fn follow_leases(&mut self) {
-        self.execute(self.failover.keeper.handle(Event::Poll));
+        self.step(Step::Poll);
         let Some(marks) = &self.failover.marks else { return };
         let have_emptied_queues = marks.are_passed(&self.failover.common.workers);
         let site = self.shared.site();
         let host = Host { topology: &site.topology, view: &self.view };
-        self.execute(self.failover.keeper.handle(Event::Workers { host, have_emptied_queues }));
+        let step = Step::Workers { host, have_emptied_queues };
+        self.execute(self.failover.keeper.enter(|gateway, now| gateway.control(now, step)));
         if !self.failover.keeper.with_gateway(Gateway::is_waiting) {
             self.failover.marks = None;
         }
@@ -113,38 +117,49 @@ impl Control {
 
     /// Notifies the fail-over state machine that every worker runs the newest image.
     pub(super) fn notify_running(&mut self) {
-        let event = Event::Running(self.publisher.published(), self.view.leases.as_ref());
-        self.execute(self.failover.keeper.handle(event));
+        let step = Step::Running(self.publisher.published(), self.view.leases.as_ref());
+        self.execute(self.failover.keeper.enter(|gateway, now| gateway.control(now, step)));
     }
 
-    pub(super) fn notify_tunnel_up(&mut self, peer: &Name) {
+    pub(super) fn notify_tunnel_up(&self, peer: &Name) {
         let site = self.shared.site();
         let vids = vids_of_peer(Host { topology: &site.topology, view: &self.view }, peer);
-        self.execute(self.failover.keeper.handle(Event::TunnelUp(vids)));
+        self.failover.keeper.handle(Event::TunnelUp(vids));
     }
 
-    /// Notifies the fail-over state machine of the VIDs that new tables move between this host's trunks.
-    pub(super) fn notify_trunk_moves(&mut self, before: &SiteView, after: &SiteView) {
+    /// Notifies the fail-over state machine of the VIDs that new tables move between this host's trunks, and notes the
+    /// static MACs that they move.
+    pub(super) fn notify_moves(&mut self, before: &SiteView, after: &SiteView) {
         let (was, is) = (trunk_vids(before), trunk_vids(after));
         let moved = self.failover.trunk_moves.follow(&after.topology, &was, &is);
         if !moved.is_empty() {
-            self.execute(self.failover.keeper.handle(Event::Rerouted(moved)));
+            self.failover.keeper.handle(Event::Rerouted(moved));
         }
+        self.failover.static_moves.follow(after.published, &before.topology, &after.topology);
     }
 
     pub(super) fn follow_announcements(&mut self) {
-        self.execute(self.failover.keeper.handle(Event::Announce));
+        self.step(Step::Announce);
+        if self.publisher.is_quiesced() {
+            let timing = self.failover.keeper.timing();
+            let moved = self.failover.static_moves.take_due(self.shared.now(), &timing);
+            self.failover.common.announcer.announce_static(&moved);
+        }
         self.follow_mlag_siblings();
         self.failover.common.announcer.send_backlog();
         self.failover.common.announcer.send_queries();
     }
 
-    pub(super) fn execute(&mut self, actions: Vec<Action>) {
+    fn step(&mut self, step: Step<'_>) {
+        self.execute(self.failover.keeper.enter(|gateway, now| gateway.control(now, step)));
+    }
+
+    fn execute(&mut self, Work { tables, actions }: Work<Change>) {
+        if let Some(change) = tables {
+            self.change_leases(change);
+        }
         for action in actions {
-            match action {
-                Action::Compile(change) => self.change_leases(*change),
-                action => self.failover.common.execute(action, &mut self.failover.marks),
-            }
+            self.failover.common.execute(action, &mut self.failover.marks);
         }
     }
 
@@ -191,17 +206,6 @@ impl Common {
                 self.keeper.handle(Event::Announced(self.announcer.announce(&round)));
             }
             Action::EndWatch => self.announcer.finish_monitor(),
-            // Nothing to do: the caller or `LeaseKeeper` has already executed the first five actions, and the rest
-            // arise only from events of other threads.
-            Action::Compile(_)
-            | Action::FailOver(_)
-            | Action::Deadlines(_)
-            | Action::SendOrder(_)
-            | Action::Wake
-            | Action::Uplink(_)
-            | Action::HoldLags(_)
-            | Action::SendClaim(_)
-            | Action::Exit { .. } => {}
         }
     }
 

@@ -9,7 +9,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use bridge_model::compile::FailedOver;
-use failover::gateway::{self, Action, Event, Gateway};
+use failover::gateway::{self, Gateway, Work};
 use fwd::Image;
 use fwd_worker::{Progress, WorkerMonitor};
 use parking_lot::Mutex;
@@ -40,7 +40,7 @@ impl Images {
         Self { mailboxes, workers, newest: None, keeper }
     }
 
-    /// Publishes an image. The caller must first notify the gateway with [`Event::Publishing`].
+    /// Publishes an image. The caller must first notify the gateway with [`gateway::Event::Publishing`].
     pub(in crate::control) fn publish(&mut self, image: &Arc<Image>) {
         self.newest = Some(Arc::clone(image));
         self.send(&self.keeper.with_gateway(Gateway::failed_over));
@@ -117,15 +117,15 @@ pub(super) fn spawn(common: Arc<Common>) -> std::io::Result<JoinHandle<()>> {
 fn run_once(common: &Common, marks: &mut Option<Marks>) {
     let mut images = common.images.lock();
     images.poll();
-    let actions = common.keeper.handle(Event::Standby(gateway::Progress {
+    let progress = gateway::Progress {
         tables: images.mailboxes.published(),
         have_emptied_queues: marks.as_ref().is_some_and(|marks| marks.are_passed(&common.workers)),
         are_current: images.mailboxes.is_current(),
-    }));
-    for action in &actions {
-        if let Action::FailOver(failed_over) = action {
-            images.send(failed_over);
-        }
+    };
+    let Work { tables, actions } =
+        common.keeper.enter(|gateway, now| gateway.take_over(now, progress));
+    if let Some(failed_over) = &tables {
+        images.send(failed_over);
     }
     drop(images);
     for action in actions {

@@ -40,7 +40,7 @@ impl Ports {
     pub(super) fn of(site: &SiteView) -> Self {
         let underlay = &site.tables.underlay;
         let has_sibling = underlay.peers.iter().any(|peer| peer.is_sibling);
-        let trunk_hosts = failover::coverage::trunk_hosts(&site.topology);
+        let trunk_hosts = failover::trunk_hosts(&site.topology);
         let mut ports = Self::default();
         for (vni, entry) in &underlay.vnis {
             let fid = entry.fid;

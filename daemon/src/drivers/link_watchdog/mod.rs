@@ -30,7 +30,7 @@ use bridge_model::compile::Link;
 use bridge_model::text::Readable;
 use bridge_model::topology::Lag;
 use bridge_model::types::InterfaceId;
-use failover::gateway::Host;
+use failover::Host;
 use failover::{Timing, transit};
 use nix::sched::{sched_getaffinity, sched_setaffinity};
 use nix::sys::signal::{SigSet, Signal};

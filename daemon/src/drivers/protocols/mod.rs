@@ -149,6 +149,8 @@ pub type Announcement = (Fid, BridgePortId, Content);
 pub enum Content {
     /// A RARP frame from this MAC, with the mark that another host gets.
     Rarp(MacAddr, Mark),
+    /// A RARP frame from this MAC that is flooded as if it had arrived on the bridge port.
+    RarpFrom(MacAddr),
     /// An IGMP or MLD query. Other hosts do not learn its source.
     Query(Arc<[u8]>),
     /// A loop probe that is passed on into a tunnel.
@@ -335,6 +337,12 @@ impl ProtocolHandle {
     /// Makes the thread read the state of the links. Does not block.
     pub fn notify_links(&self) {
         self.orders.thread.unpark();
+    }
+
+    /// Returns a function that does the same as [`Self::notify_links`], for use on another thread.
+    pub fn link_notifier(&self) -> impl Fn() + Send + use<> {
+        let thread = self.orders.thread.clone();
+        move || thread.unpark()
     }
 
     /// Reports that all workers run the tables of the newest site. Does not block.

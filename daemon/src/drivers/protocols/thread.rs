@@ -478,3 +478,69 @@ impl Thread {
         });
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use bridge_model::types::UnderlayId;
+    use failover::claims::Run;
+    use protocols::underlay::Action;
+    use wire::bfd::Trailer;
+
+    use super::super::RevisionNotice;
+    use super::*;
+    use crate::state::testing;
+
+    const SITE: &str = "hosts:
+- {name: gw-a, vtep: 192.0.2.1, underlay: [{interface: up0, addresses: [192.0.2.1/24]}]}
+- {name: gw-b, vtep: 192.0.2.2}
+tunnelZones: [{name: dc, kind: vxlan, hosts: [gw-a, gw-b], bfd: {interval: 100ms, multiplier: 3}}]
+bridges: [{name: web, vni: 5001}]
+accessPorts: [{name: p, bridge: web, host: gw-a, interface: vm}, {name: q, bridge: web, host: gw-b, interface: vm}]";
+
+    /// A peer takes a host that names no cluster for an older release, and admits it whatever its VNIs mean.
+    #[test]
+    fn bfd_names_the_cluster_before_the_control_thread_has_run() {
+        let shared = testing::shared(SITE, &["up0", "vm"]);
+        let (site, links) = (shared.site(), Links::new(2));
+        links.set(InterfaceId(0), true);
+        let revision = RevisionNotice {
+            trailer: Some(Trailer { cluster: [7; 16], revision: 1 }),
+            audience: Arc::new(["gw-b".parse().unwrap()].into()),
+        };
+        let live = Arc::clone(shared.learning.lock().learner.live());
+        let parts = Parts {
+            clock: shared.clock,
+            seed: 1,
+            links,
+            live,
+            rings: Vec::new(),
+            originators: Vec::new(),
+            announcement_pace: Duration::ZERO,
+            facts: Facts::new((&site.tables, site.epoch), &site.slots, BTreeSet::new()),
+            revision,
+            leases: Arc::new(LeaseKeeper::new(&shared, Run(1), testing::TICKS_PER_SECOND)),
+            board: Arc::clone(&shared.protocols),
+            requests: Arc::clone(&shared.suppression),
+            pings: Arc::clone(&shared.pings),
+        };
+        let mut machine = Thread::new(parts, Arc::default(), mpsc::channel().0).underlay.machine;
+
+        let peer = [2, 0, 0, 0, 0, 2];
+        let request = [8, 6, 0, 1, 8, 0, 6, 4, 0, 1];
+        let arp =
+            [&[0xff; 6][..], &peer, &request, &peer, &[192, 0, 2, 2], &[0; 6], &[192, 0, 2, 1]];
+        machine.frame(shared.now(), UnderlayId(0), &arp.concat());
+        machine.tick(shared.now() + Duration::from_secs(1));
+
+        let frames = std::iter::from_fn(|| machine.poll()).filter_map(|action| match action {
+            Action::Send { frame, .. } => Some(frame),
+            _ => None,
+        });
+        let is_bfd = |frame: &Vec<u8>| matches!(frame[36..38], [0x0e, 0xc8] | [0x12, 0xb0]);
+        let packets: Vec<_> = frames.filter(is_bfd).collect();
+        assert!(!packets.is_empty());
+        assert!(packets.iter().all(|packet| packet.windows(4).any(|bytes| bytes == b"SLrv")));
+    }
+}

@@ -76,6 +76,10 @@ impl Transmitter {
                 Content::Rarp(mac, mark) => {
                     originator.inject_marked(fid, bridge_port, *mark, &rarp::announcement(*mac))
                 }
+                Content::RarpFrom(mac) => {
+                    let source = BridgePortRef::new(fid, bridge_port);
+                    originator.relay(source, Mark::NONE, &rarp::announcement(*mac))
+                }
                 Content::Probe(frame) => originator.inject(fid, bridge_port, frame),
                 Content::Query(frame) => {
                     originator.inject_marked(fid, bridge_port, UNLEARNED, frame)

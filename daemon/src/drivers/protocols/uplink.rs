@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bridge_model::compile::{Link, PeerTable, UnderlayTable};
 use bridge_model::types::{Name, SharedVec};
-use failover::gateway::{Action, Event, LagHold, Peer, Reach, Underlay};
+use failover::gateway::{Isolation, LagHold, Peer, Reach, Underlay};
 use fwd::underlay::AtomicPeer;
 use protocols::lacp::Hold;
 use protocols::underlay::{Machine, PeerView};
@@ -89,14 +89,12 @@ impl Uplink {
             controller,
         };
         self.was_answered |= underlay.is_answered;
-        for action in keeper.handle(Event::Underlay(underlay)) {
-            match action {
-                Action::Uplink(link) => self.link = link,
-                Action::HoldLags(None) => self.hold = None,
-                Action::HoldLags(Some(LagHold::Starting)) => self.hold = Some(Hold::Starting),
-                Action::HoldLags(Some(LagHold::Isolated)) => self.hold = Some(Hold::UplinkLost),
-                _ => {}
-            }
-        }
+        let Isolation { link, hold } =
+            keeper.enter(|gateway, now| gateway.follow_underlay(now, underlay));
+        self.link = link;
+        self.hold = hold.map(|hold| match hold {
+            LagHold::Starting => Hold::Starting,
+            LagHold::Isolated => Hold::UplinkLost,
+        });
     }
 }

@@ -15,7 +15,7 @@ use bridge_model::types::{MacAddr, Name};
 use cluster::host::Cluster;
 use cluster::inbox::Inbox;
 use failover::announce::{MacSide, RecentMac, RecentMacs};
-use failover::coverage::trunk_hosts;
+use failover::trunk_hosts;
 use parking_lot::MutexGuard;
 use proto::v1;
 use tokio::sync::oneshot;
@@ -119,4 +119,30 @@ fn scan(shared: &Shared) -> Vec<RecentMac> {
         next = rest;
     }
     seen
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::testing;
+
+    #[test]
+    fn list_outlasts_the_trunk_of_the_last_sibling() {
+        let site =
+            "hosts: [{name: gw-a}]\nbridges: [{name: web, vni: 5001}]\ngatewayBridges: [{name: gw}]
+trunks: [{name: t1, gatewayBridge: gw, host: gw-a, interface: eth1}]
+vlanLinks: [{gatewayBridge: gw, vid: 10, bridge: web}]";
+        let (shared, arrivals) = (testing::shared(site, &["eth1"]), Arrivals::default());
+        let vm = RecentMac {
+            bridge: "web".parse().unwrap(),
+            mac: MacAddr::from_u64(1).try_into().unwrap(),
+            side: MacSide::Overlay,
+            expires: Duration::MAX,
+        };
+        arrivals.put(vec![vm.clone()]);
+
+        refresh(&shared, &arrivals);
+
+        assert_eq!(refresh(&shared, &arrivals).entries(), [vm]);
+    }
 }

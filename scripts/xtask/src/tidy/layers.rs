@@ -41,8 +41,24 @@ const FWD: Layers = &[
     &["trace"],
 ];
 
-const CRATES: &[(&str, Layers)] =
-    &[("bridge-model/src/", BRIDGE_MODEL), ("daemon/src/", DAEMON), ("fwd/src/", FWD)];
+const FAILOVER: Layers = &[
+    &["host", "timing", "vids"],
+    &["heartbeat", "switchover"],
+    // One layer, because the lease thread owns all three.
+    &["lease", "member", "paths"],
+    &["assignment", "claims"],
+    &["coordinator", "probing"],
+    &["gateway", "spof"],
+    &["announce", "coverage"],
+    &["readiness", "rebalance", "transit"],
+];
+
+const CRATES: &[(&str, Layers)] = &[
+    ("bridge-model/failover/src/", FAILOVER),
+    ("bridge-model/src/", BRIDGE_MODEL),
+    ("daemon/src/", DAEMON),
+    ("fwd/src/", FWD),
+];
 
 /// Finds imports from a higher layer, and modules outside all layers.
 pub(super) fn upward_imports(file: &File) -> Vec<String> {

@@ -4,6 +4,7 @@ use bridge_model::compile::Verdicts;
 
 use super::Reach::{Answered, Silent, Unknown};
 use super::*;
+use crate::claims::{Received, Source};
 
 const STEP: Duration = Duration::from_millis(10);
 
@@ -50,19 +51,14 @@ impl Pair {
         let peers = &[Peer { name: &vtep, is_watched: is_down, is_up: !is_down }];
         let carrier = if at == 0 { self.carrier } else { Link::Up };
         let underlay = Underlay { carrier, peers, is_answered: true, reach, controller: Link::Up };
-        self.benches[at].gateway.handle(now, Event::Underlay(underlay));
-        let mut actions = self.benches[at].gateway.handle(now, Event::Claims(&[]));
+        let _ = self.benches[at].gateway.follow_underlay(now, underlay);
+        let mut sent = self.benches[at].gateway.poll_claims(now, &[]);
         let mut to = 1 - at;
-        while !actions.is_empty() {
-            let claims = actions.into_iter().filter_map(|action| match action {
-                Action::SendClaim(outgoing) => Some((
-                    Source::Management,
-                    Received { claim: outgoing.claim, is_authentic: true },
-                )),
-                _ => None,
-            });
-            let claims: Vec<_> = claims.collect();
-            actions = self.benches[to].gateway.handle(now, Event::Claims(&claims));
+        while !sent.is_empty() {
+            let claims =
+                sent.into_iter().map(|one| Received { claim: one.claim, is_authentic: true });
+            let claims: Vec<_> = claims.map(|claim| (Source::Management, claim)).collect();
+            sent = self.benches[to].gateway.poll_claims(now, &claims);
             to = 1 - to;
         }
     }
@@ -133,6 +129,26 @@ fn gateway_with_answers_does_not_step_back_for_a_silent_one() {
 }
 
 #[test]
+fn r6_forwarder_announces_its_vlans_again_when_its_underlay_returns() {
+    for (carrier, reach) in [(Link::Down, Unknown), (Link::Up, Silent)] {
+        let mut pair = Pair::new();
+        let bench = &mut pair.benches[0];
+        bench.set_lease(10, NOW);
+        bench.view.verdicts = Some(bench.gateway.claims.issue_verdicts());
+        bench.compile();
+        bench.publish();
+        assert_eq!([bench.announced(), bench.announced()], [only(10), Vids::new()]);
+
+        pair.carrier = carrier;
+        pair.run([reach, Silent], STEP * 10);
+        pair.carrier = Link::Up;
+        pair.run([Answered; 2], STEP);
+
+        assert_eq!(pair.benches[0].announced(), only(10));
+    }
+}
+
+#[test]
 fn claim_of_a_silent_sibling_expires_without_any_event() {
     let Pair { now, benches: [mut bench, _], .. } = Pair::new();
     let sibling = name("gw-b");
@@ -156,9 +172,7 @@ fn stop_waits_for_a_sibling_that_is_not_yet_the_backup() {
         bench.compile();
         bench.publish();
 
-        let actions = bench.gateway.handle(pair.now, Event::Stop);
-
-        assert_eq!(matches!(actions.last(), Some(Action::Exit { .. })), is_drained);
+        assert_eq!(bench.gateway.stop(pair.now).is_some(), is_drained);
     }
 }
 
@@ -166,9 +180,7 @@ fn stop_waits_for_a_sibling_that_is_not_yet_the_backup() {
 fn stop_outlasts_an_assignment_that_leaves_the_vlan_here() {
     let mut bench = Bench::leased();
     bench.publish();
-    let exits = |bench: &mut Bench| {
-        matches!(bench.gateway.handle(NOW, Event::Stop).last(), Some(Action::Exit { .. }))
-    };
+    let exits = |bench: &mut Bench| bench.gateway.stop(NOW).is_some();
 
     bench.commit(paired(8), Some(paired(7)));
     assert!(!exits(&mut bench));

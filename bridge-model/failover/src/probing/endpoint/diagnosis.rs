@@ -3,7 +3,8 @@
 use bridge_model::topology::VlanSet;
 
 use super::{Endpoint, Withdrawal};
-use crate::probing::path::{Finding, Path};
+use crate::probing::finding::Finding;
+use crate::probing::path::Path;
 use crate::probing::{Continuity, Outcome, Problem, Signal};
 
 impl Endpoint {
@@ -75,6 +76,7 @@ impl Endpoint {
             Finding::Unclear(direction) => {
                 excused.is_empty().then_some(Problem::Unclear { peer, direction })
             }
+            Finding::Throttled => Some(Problem::Throttled { peer }),
             Finding::Split | Finding::Here(_) => {
                 excused.is_empty().then_some(Problem::Split { peer })
             }

@@ -53,6 +53,10 @@ pub(crate) enum Kind {
     PrunedDeaf,
     /// The host's switch port reaches the server, but no other trunk.
     Apart,
+    /// The operator adds and removes a third VLAN, again and again.
+    Churn,
+    /// A VM of the host floods the first VLAN, and the forwarder's switch port drops this percentage of all floods.
+    Storm(u64),
     /// The host's controller is down.
     Controller,
     /// The host's management link is cut.

@@ -3,6 +3,7 @@
 use super::protocol::Version;
 use super::{DIRECT, Setup};
 use crate::faults::{Class, Expectation, Fault, Kind, Plan};
+use crate::gaps::Bound;
 use crate::site::{Arbitration, Layout};
 use crate::support::{MS, Random};
 
@@ -12,7 +13,7 @@ pub(super) const STATUS_LAG: u64 = 10_000 * MS;
 impl Plan {
     /// The time within which traffic returns: the tree's own, and 2 s.
     pub(super) fn tree_limit(&self) -> u64 {
-        self.tree.unwrap().version.recovery() + self.scaled(2000)
+        self.tree.unwrap().version.recovery() + self.scaled(Bound::SpanningTree.ms())
     }
 }
 

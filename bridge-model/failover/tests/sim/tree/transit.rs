@@ -6,7 +6,8 @@ use std::time::Duration;
 use bridge_model::compile::{BridgePortRoute, Scope};
 use bridge_model::topology::VlanSet;
 use bridge_model::types::InterfaceId;
-use failover::gateway::{self, Host, NEVER};
+use failover::Host;
+use failover::gateway::{self, NEVER};
 use failover::transit::{Action, Drain, Event, Gate, Readings, Transit};
 use failover::{Timing, Vids, probing};
 use protocols::stp::snoop::Snooper;
@@ -112,7 +113,7 @@ impl DataPlane {
         self.tell_transit(io, Event::Bpdu(id, frame));
     }
 
-    pub(crate) fn follow_transit(&mut self, io: &mut Io<'_>) {
+    pub(crate) fn tick_transit(&mut self, io: &mut Io<'_>) {
         if !self.has_transit() {
             return;
         }
@@ -129,6 +130,13 @@ impl DataPlane {
             readings.elsewhere.extend(self.gateway.peer_claims().into_values().flatten());
         }
         self.tell_transit(io, Event::Tick(&readings));
+    }
+
+    pub(crate) fn follow_transit(&mut self, io: &mut Io<'_>) {
+        if !self.has_transit() {
+            return;
+        }
+        self.tick_transit(io);
         if self.is_quiescent {
             self.transit.bounces.retain(|_, until| io.own < *until);
             if self.transit.bounces.is_empty() && self.transit.machine.is_resuming() {

@@ -1,0 +1,105 @@
+//! Everything that the checks of gaps and status let pass, each with its reason. The classes with two switches list
+//! theirs in `tree::checks`.
+
+use crate::cluster::ORIGINAL;
+use crate::faults::{Class, Expectation, Kind, OF_A_PORT, SILENT};
+use crate::site::{Arbitration, Layout};
+use crate::world::World;
+
+type Excuse = Option<&'static str>;
+
+fn first<const N: usize>(excuses: [(bool, &'static str); N]) -> Excuse {
+    excuses.into_iter().find_map(|(applies, reason)| applies.then_some(reason))
+}
+
+impl World {
+    /// Whether the rules let a gateway begin to forward: it has a majority, or every sibling can consent or is absent.
+    fn may_take_over(&self, host: usize) -> bool {
+        let has_majority = self.plan.arbitration == Arbitration::Majority
+            && self.cluster_of(host) == Some(ORIGINAL)
+            && self.has_quorum(host);
+        let consents = |other: usize| {
+            if self.is_running(other) && !self.has(other, &[Kind::Pause]) {
+                self.are_in_contact(host, other) && self.share_key(host, other)
+            } else {
+                self.has(other, &[Kind::Stop]) || self.plan.arbitration == Arbitration::Silence
+            }
+        };
+        let mut siblings = self.plan.layout.gateways().filter(|other| *other != host);
+        has_majority || self.plan.expectation == Expectation::Survivor && siblings.all(consents)
+    }
+
+    /// Why nobody can be expected to end an outage of this VLAN now.
+    pub(crate) fn gap_excuse(&self, vlan: usize) -> Excuse {
+        let gateways = || self.plan.layout.gateways();
+        let is_able = |host: &usize| {
+            self.has_path(*host, vlan)
+                && !self.is_drained(*host)
+                && !self.has(*host, &[Kind::Pause, Kind::Stop])
+        };
+        let faulty_ports = gateways().filter(|host| self.has(*host, &OF_A_PORT)).count();
+        first([
+            (!gateways().any(|host| is_able(&host)), "no gateway in service has a path"),
+            (
+                !gateways().filter(is_able).any(|host| self.may_take_over(host)),
+                "without a majority or consent, a takeover could make two forwarders",
+            ),
+            (
+                self.plan.expectation == Expectation::Nothing,
+                "without a witness, nothing tells a full clone from its original",
+            ),
+            (
+                self.plan.class == Class::SilentAndQuiet && self.plan.layout == Layout::Pair,
+                "on an idle network, nothing shows which of two ports has failed",
+            ),
+            (
+                self.plan.class == Class::PortsAndOther && faulty_ports > 0,
+                "a second faulty port spoils the evidence of the first",
+            ),
+        ])
+    }
+
+    /// Why a member's status may call a VLAN passing that loses its frames.
+    pub(crate) fn loss_excuse(&self, host: usize, vlan: usize, is_last_port: bool) -> Excuse {
+        let gateways = || self.plan.layout.gateways();
+        let has_no_path = !gateways().any(|one| self.has_path(one, vlan));
+        let is_alone = |one| gateways().all(|other| other == one || self.has(other, &SILENT));
+        let hides_loss = |one| {
+            self.forwards(one, vlan)
+                && (self.has(one, &[Kind::PortMute])
+                    || self.has(one, &[Kind::Pruned]) && is_alone(one))
+        };
+        let is_cut_off = |one| self.forwards(one, vlan) && !self.has_underlay(one);
+        first([
+            (
+                !gateways().all(|one| self.connects(host, one)),
+                "the member lacks the report of a gateway, and says so",
+            ),
+            (
+                gateways().any(is_cut_off) && !gateways().any(|one| self.has_underlay(one)),
+                "an underlay that is silent for all gateways looks like peers that are off",
+            ),
+            (
+                has_no_path
+                    && gateways().any(|one| is_cut_off(one) && self.failure(one, true).is_some()),
+                "the last gateway still serves its own VMs, and is FAILED for its tunnels",
+            ),
+            (
+                !gateways().any(is_cut_off) && !self.is_probed(),
+                "continuity checks need a second trunk, and the underlay for their reports",
+            ),
+            (
+                has_no_path && gateways().any(hides_loss),
+                "only a working trunk shows that a forwarder is mute, or a VLAN missing and not idle",
+            ),
+            (
+                has_no_path && is_last_port,
+                "once the other ports have taken the blame, a dead one looks like an idle network",
+            ),
+        ])
+    }
+
+    pub(crate) fn is_probed(&self) -> bool {
+        self.plan.layout.gateways().all(|one| self.has_trunk(one) && self.has_underlay(one))
+    }
+}
