@@ -1,5 +1,6 @@
 //! Drain, undrain and fail-over drill: planned moves of the designated forwarder (DF) role.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bridge_model::assignment::{Assignments, DfPair, DfTable};
@@ -7,10 +8,11 @@ use bridge_model::preflight;
 use bridge_model::replicated::{
     Action, Author, Drain, LogVersion, Member, MemberRole, NodeId, Replicated, Vlans,
 };
-use bridge_model::topology::{RedundancyMode, VlanSet};
+use bridge_model::topology::VlanSet;
 use bridge_model::types::Name;
 use failover::coverage::{Leg, LegState, VlanState, VlanVerdict};
 use failover::member::Failed;
+use failover::probing::is_checked;
 use failover::{Timing, transit};
 use proto::failure::Failure;
 use proto::limits::AWAITED_KEY;
@@ -387,23 +389,25 @@ async fn check_redundancy(
     let deadline = Instant::now() + timeout;
     loop {
         let checked = check_successors(backend, state, host, or);
-        if checked.is_ok() && !may_be_listening(backend, state, host) || Instant::now() >= deadline
-        {
+        if checked.is_ok() && !awaits_evidence(backend, state, host) || Instant::now() >= deadline {
             return checked;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Whether `host` shares a spanning tree with gateways of which none is seen to pass frames. A gateway that has just
-/// started needs a moment to find that its switch ports still listen.
-fn may_be_listening(backend: &dyn Backend, state: &Replicated, host: &Member) -> bool {
-    let coverage = verdicts::current(backend, state);
-    let gateways = state.topology.gateway_bridges.values();
-    gateways.filter(|gateway| gateway.mode == RedundancyMode::StpTransparent).any(|gateway| {
-        let legs = || coverage.of_gateway(&gateway.name).iter().flat_map(|one| &one.legs);
-        legs().any(|leg| leg.host == host.name && leg.passes())
-            && !legs().any(|leg| leg.host != host.name && leg.state == LegState::Passing)
+/// Whether a trunk that would take VLANs of `host` has continuity checks, and no result yet. After a start or a loss of
+/// carrier, they need a moment to find that the switch port still listens.
+fn awaits_evidence(backend: &dyn Backend, state: &Replicated, host: &Member) -> bool {
+    let (coverage, site) = (verdicts::current(backend, state), &state.topology);
+    site.gateway_bridges.values().any(|gateway| {
+        let verdicts = coverage.of_gateway(&gateway.name).iter();
+        let legs = verdicts.flat_map(|one| one.successors(&host.name));
+        let trunks = |is_assumed| -> BTreeSet<&Name> {
+            let legs = legs.clone().filter(|leg| (leg.state == LegState::Assumed) == is_assumed);
+            legs.map(|leg| &leg.trunk).collect()
+        };
+        trunks(true).difference(&trunks(false)).any(|trunk| is_checked(site, gateway, trunk))
     })
 }
 

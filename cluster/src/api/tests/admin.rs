@@ -138,11 +138,14 @@ async fn a_snapshot_restores_the_site_and_a_damaged_one_is_refused() {
     let stream = cluster.snapshot(v1::SnapshotRequest {}).await.unwrap().into_inner();
     let pieces: Vec<v1::SnapshotChunk> = stream.map(Result::unwrap).collect().await;
     assert!(pieces.len() > 1 && pieces.iter().all(|piece| piece.data.len() <= 256 * 1024));
+    let old = served.member.state();
     served
         .apply(v1::ApplyRequest { prune: true, ..document("bridges:\n  - name: web\n") })
         .await
         .unwrap();
 
+    // The plan is against the newest site, also on a member that lags.
+    *served.member.lagging.lock() = Some(old);
     let mut checked = pieces.clone();
     checked[0].validate_only = true;
     let planned = cluster.restore(tokio_stream::iter(checked)).await.unwrap().into_inner();
@@ -284,6 +287,34 @@ async fn drain_requires_another_host_that_can_forward() {
     let called_back = cluster.undrain_host(request()).await.unwrap().into_inner();
     assert_eq!((called_back.name.as_str(), called_back.already), ("gw-a", false));
     assert!(cluster.undrain_host(request()).await.unwrap().into_inner().already);
+}
+
+#[tokio::test]
+async fn drain_waits_for_the_first_result_of_the_continuity_checks() {
+    let served = serve().await;
+    served.apply(document(SHARED)).await.unwrap();
+    served.member.replace(|state| {
+        let members = state.members.iter().cloned();
+        state.members = Members::new(members.chain([member(2, "gw-b", MemberRole::Gateway)]), []);
+        state.assignments = Some(df_assignments(1, 1, Some(2)));
+    });
+    let forwarded = bridge_model::topology::VlanSet::all();
+    let vids = [(name("gw"), forwarded.clone())].into();
+    served.member.report.lock().sightings.insert(name("gw-a"), Some(vids));
+    let own = failover::coverage::TrunkReport { forwarded, ..Default::default() };
+    served.member.report.lock().trunks = Some([(name("t1"), own)].into());
+    served.member.hear_trunk("t2", LegState::Assumed);
+    let mut cluster = served.cluster.clone();
+
+    let request = v1::DrainHostRequest { name: "gw-a".to_owned(), force: false };
+    let (answer, ()) = tokio::join!(cluster.drain_host(request), async {
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        served.member.hear_trunk("t2", LegState::Silent);
+    });
+
+    let refused = failure(answer.unwrap_err());
+    assert!(refused.message.contains("the switch port of t2 passes nothing"), "{refused}");
+    assert!(served.member.state().drained.is_empty());
 }
 
 #[tokio::test]
