@@ -5,9 +5,11 @@ import bisect
 import dataclasses
 import json
 import os
+import re
 import subprocess
 import sys
 import time
+from collections.abc import Iterable
 
 from .netns import PATIENCE, LabError, wait_until
 from .numbered import OVERRUN, RECORD, SENT
@@ -215,6 +217,12 @@ class Tally:
     def lost_at(self, way, place, first, last):
         """How many frames a place has not seen."""
         return self._counts[way, place][first:last].count(0)
+
+    def longest_loss(self, ways: Iterable[str], first: int) -> float:
+        """The seconds of the longest run of lost frames since a mark. A stall of the whole machine adds nothing."""
+        last = self.settled()
+        runs = (re.findall(rb"\0+", self._counts[way, self.ways[way].sink][first:last]) for way in ways)
+        return float(max((len(run) for of_way in runs for run in of_way), default=0) / self._per_second)
 
     def tick_at(self, stamp_ns: int) -> int:
         """The first tick after a time of day."""

@@ -1,8 +1,8 @@
 """Seeded faults against real daemons, under numbered traffic and continuous writes: `./scripts/soak chaos`, and a few in .ci/run.
 
-The faults are in `chaos_faults`. After each one no frame may have been duplicated or leaked, traffic and redundancy must
-return, and every host must have every acknowledged write. `chaos_status` compares status with the streams throughout.
-After a failure the run goes on with a new rack.
+The faults are in `chaos_faults`. After each one no frame may have been duplicated or leaked, no gap may exceed the manual's
+limit, redundancy must return, and every host must have every acknowledged write.
+`chaos_status` compares status with the streams throughout. After a failure the run goes on with a new rack.
 """
 
 import collections
@@ -16,6 +16,7 @@ import subprocess
 import time
 from pathlib import Path
 
+from .. import gaps
 from ..netns import LabError, wait_until
 from ..parts import IS_THOROUGH
 from ..tally import clock
@@ -23,7 +24,7 @@ from ..writer import Writer, missing
 from .chaos_faults import KINDS
 from .chaos_status import PASSING, StatusJudge, contradictions, is_out_of_step, quote
 from .pair import GATEWAYS
-from .rack import PATIENCE, ROLES, VIDS
+from .rack import LEASE_SECONDS, PATIENCE, ROLES, VIDS
 from .two_switches import SWITCHES, Rstp, Stp
 
 _MAX_FAILURES = 10
@@ -64,6 +65,7 @@ class Chaos:
         self.snapshots = {name: [] for name in ROLES}
         self._deleted_writes = 0
         self._strays_before_move = None
+        self._may_stop = False
         rack.form(silent=_SILENT_TENANTS)
         self.judge = StatusJudge(rack, _STATUS_SECONDS)
         self.writer = Writer(rack.gateways.values(), [os.environ["SLUICE"]], interval=1.5, timeout=2)
@@ -128,8 +130,13 @@ class Chaos:
         if not wait_until(lambda: set(self.rack.down()) <= pathless, PATIENCE, 0.2):
             raise LabError("traffic that has a path does not return")
 
+    def allow_outage(self):
+        """For a fault that leaves no gateway with a path and the right to forward. Its gap counts from the repair."""
+        self._may_stop = True
+
     def expect_traffic_or_alarm(self):
         """For a fault that may stop VLANs."""
+        self.allow_outage()
         time.sleep(1)  # longer than a lease, and than `down` looks back
         self.expect_true_status(*PASSING)
         self._dwell()
@@ -174,23 +181,36 @@ class Chaos:
         if self.rack.down():
             self.expect_traffic()
 
+    def _judge_gap(self, rows, first):
+        """Returns the longest gap since a mark, and its limit."""
+        rack, tree_seconds = self.rack, 0
+        if protocol := getattr(rack, "protocol", None):
+            rows, tree_seconds = (*rows, "spanning tree"), protocol.AGE_SECONDS + protocol.OPEN_SECONDS
+        return rack.streams.longest_loss(rack.streams.ways, first), gaps.limit(*rows, lease_seconds=LEASE_SECONDS) + tree_seconds
+
     def play(self, title, kind, draw):
         """Injects one fault, repairs it and reports the verdict. True if it passed."""
         rack, began = self.rack, time.time()
         self.draw, self.steps = draw, []
         offsets = {name: log.stat().st_size for name, log in rack.logs().items()}
-        problems = []
+        problems, gap, self._may_stop = [], "", False
         try:
             rack.introduce_silent_hosts()
-            rack.streams.mark()  # by then they are learned
+            first, rows = rack.streams.mark(), KINDS[kind].gap  # by then they are learned
             KINDS[kind].inject(self)
+            if self._may_stop:
+                first, rows = rack.streams.mark(), (rows[0], "second event")
             self._recover()
+            seconds, limit = self._judge_gap(rows, first)
+            gap = f", gap {seconds:.1f} of {limit:.0f} s"
+            if seconds > limit:
+                problems.append(f"a stream was down for {seconds:.1f} s")
         except (LabError, subprocess.TimeoutExpired) as error:
             problems.append(str(error))
         problems += self._frame_violations() + self.judge.violations()
         story = "; ".join(f"+{when - began:.0f} s {step}" for when, step in self.steps)
         lag, self.judge.longest = self.judge.longest, 0
-        rack.report.check(f"{title}, {kind}: {story} ({time.time() - began:.0f} s, status {lag} s late)",
+        rack.report.check(f"{title}, {kind}: {story} ({time.time() - began:.0f} s{gap}, status {lag} s late)",
                           not problems, "\n".join(problems))
         if problems:
             self._explain(offsets)

@@ -3,6 +3,7 @@
 import collections
 import concurrent.futures
 import contextlib
+import functools
 import json
 import signal
 
@@ -14,16 +15,17 @@ from .rack import HOLD_SECONDS, PATIENCE, ROLES, VIDS, sibling
 from .two_switches import DIRECT, EAST, SWITCHES, WEST, Rstp
 from .vtep_rack import TENANT
 
-Kind = collections.namedtuple("Kind", "inject weight topologies needs_xdp")
+Kind = collections.namedtuple("Kind", "inject weight topologies needs_xdp gap")
 KINDS = {}
 _ONE_SWITCH, _TREES = ("lease", "mlag"), ("ring", "pseudowire")
+_TWO_EVENTS = ("takeover", "second event")
 _DIRECTIONS = {"from": (FROM_TRUNK,), "to": (TO_TRUNK,), "to and from": (FROM_TRUNK, TO_TRUNK)}
 
 
-def fault(weight, topologies=(*_ONE_SWITCH, *_TREES), needs_xdp=False):
-    """Registers a kind of fault, with its number of turns in each round."""
+def fault(weight, topologies=(*_ONE_SWITCH, *_TREES), needs_xdp=False, gap=("takeover",)):
+    """Registers a kind of fault, with its number of turns in each round, and the rows of "Longest gaps" that add up for it."""
     def register(inject):
-        KINDS[inject.__name__] = Kind(inject, weight, topologies, needs_xdp)
+        KINDS[inject.__name__] = Kind(inject, weight, topologies, needs_xdp, gap)
         return inject
     return register
 
@@ -76,7 +78,7 @@ def kill(chaos):
     _boot(chaos, name)
 
 
-@fault(2)
+@fault(2, gap=("hand-over",))
 def stop(chaos):
     name = chaos.victim(WITNESS)
     chaos.note(f"{name} stops")
@@ -86,7 +88,7 @@ def stop(chaos):
     _boot(chaos, name)
 
 
-@fault(1)
+@fault(1, gap=_TWO_EVENTS)
 def stop_without_witness(chaos):
     name = chaos.victim()
     _crash(chaos, WITNESS)
@@ -112,7 +114,7 @@ def stall(chaos):
         process.send_signal(signal.SIGCONT)
 
 
-@fault(3)
+@fault(3, gap=("hand-over",))
 def drain(chaos):
     name = chaos.victim()
     chaos.note(f"{name} is drained")
@@ -122,10 +124,33 @@ def drain(chaos):
     chaos.rack.change(sibling(name), "undrain", name)
 
 
+@fault(2, gap=_TWO_EVENTS)
+def just_after_a_start(chaos):
+    """The second event does not wait for redundancy."""
+    rack, name = chaos.rack, chaos.victim()
+    other, event = sibling(name), chaos.draw.choice(("stops", "is drained", "loses its trunk"))
+    chaos.note(f"{other} restarts")
+    rack.shut_down(other)
+    rack.boot(other)
+    chaos.linger(0, chaos.draw.choice((0.2, HOLD_SECONDS)))
+    chaos.note(f"{name} {event}")
+    if event == "stops":
+        rack.shut_down(name)
+        repair = functools.partial(rack.boot, name)
+    elif event == "is drained":
+        rack.change(other, "drain", name)
+        repair = functools.partial(rack.change, other, "undrain", name)
+    else:
+        repair = rack.unplug(name)
+    chaos.expect_traffic()
+    repair()
+
+
 @fault(1)
 def power_loss(chaos):
     *early, late = chaos.draw.sample((*GATEWAYS, WITNESS), 3)
     chaos.note(f"all voters are killed, and {' and '.join(early)} boot")
+    chaos.allow_outage()
     for name in (*early, late):
         chaos.rack.kill(name)
     chaos.rack.boot(*early)
@@ -160,7 +185,7 @@ def management_cable(chaos):
     heal()
 
 
-@fault(2)
+@fault(2, gap=_TWO_EVENTS)
 def management_switch(chaos):
     chaos.note("the management switch is off")
     switch_on = chaos.rack.switch_off("management")
@@ -199,7 +224,7 @@ def _silenced(switch_port, trunk, direction):
         yield
 
 
-@fault(3, _ONE_SWITCH, needs_xdp=True)
+@fault(3, _ONE_SWITCH, needs_xdp=True, gap=("silent trunk",))
 def silent_trunk(chaos):
     rack, name, direction = chaos.rack, chaos.victim(), chaos.draw.choice(list(_DIRECTIONS))
     chaos.note(f"frames {direction} the trunk of {name} are lost")
@@ -208,7 +233,7 @@ def silent_trunk(chaos):
         chaos.expect_true_status("no-backup")
 
 
-@fault(2)
+@fault(2, gap=("silent underlay",))
 def silent_underlay(chaos):
     name, direction = chaos.victim(), chaos.draw.choice(list(_DIRECTIONS))
     chaos.note(f"underlay traffic {direction} {name} is lost")
@@ -230,7 +255,7 @@ def _without_vlan(rack, port, vid):
 
 
 # In the other topologies no second trunk listens, so nothing checks single VLANs.
-@fault(2, ("lease", "ring"))
+@fault(2, ("lease", "ring"), gap=("missing VLAN",))
 def missing_vlan(chaos):
     name, tenant = chaos.victim(), chaos.draw.choice(list(VIDS))
     chaos.note(f"the switch port of {name} lacks the VLAN of {tenant}")
@@ -316,14 +341,14 @@ def _silent_tree_port(chaos, switch, name, direction):
             chaos.linger(1, 2)
 
 
-@fault(2, ("ring",), needs_xdp=True)
+@fault(2, ("ring",), needs_xdp=True, gap=("silent trunk",))
 def one_way_ring(chaos):
     """Only towards the root. A plain cable that loses the root's BPDUs makes a loop too."""
     switch, direction = chaos.draw.choice(((WEST, "from"), (EAST, "to")))
     _silent_tree_port(chaos, switch, chaos.victim(), direction)
 
 
-@fault(3, ("pseudowire",), needs_xdp=True)
+@fault(3, ("pseudowire",), needs_xdp=True, gap=("silent trunk",))
 def one_way_pseudowire(chaos):
     """Not towards the only open port, where neither the tree nor a gateway can see the loss."""
     switch, direction = chaos.draw.choice([(one, way) for one in SWITCHES for way in _DIRECTIONS if (one, way) != (WEST, "from")])
@@ -341,7 +366,7 @@ def gateways_apart(chaos):
 
 # Disks.
 
-@fault(2)
+@fault(2, gap=_TWO_EVENTS)
 def old_disk(chaos):
     rack, name = chaos.rack, chaos.victim(WITNESS, COMPUTE)
     snapshot = chaos.draw.choice(chaos.snapshots[name])
@@ -368,7 +393,7 @@ def old_disk(chaos):
         chaos.keep_snapshot(name)
 
 
-@fault(1)
+@fault(1, gap=_TWO_EVENTS)
 def empty_disk(chaos):
     rack, name = chaos.rack, chaos.victim(WITNESS)
     chaos.writer.exclude(name)
@@ -382,7 +407,7 @@ def empty_disk(chaos):
     chaos.keep_snapshot(name)
 
 
-@fault(2)
+@fault(2, gap=_TWO_EVENTS)
 def full_disk(chaos):
     rack, voter = chaos.rack, chaos.draw.choice((*GATEWAYS, WITNESS))
     name = chaos.draw.choice((rack.leader() or voter, voter))

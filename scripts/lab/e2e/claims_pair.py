@@ -1,7 +1,7 @@
 """Rules CL4 to CL6 and CL8 of docs/design/claims.md: two gateways and a compute host, without a witness."""
 
 from ..netns import wait_until
-from ..port_filters import drop_vlan, dropping
+from ..port_filters import DROP_PROBES, FROM_TRUNK, drop_vlan, dropping
 from .pair import GATEWAYS
 from .rack import HOLD_SECONDS, PATIENCE, VIDS, Rack
 
@@ -13,6 +13,7 @@ def run(report):
     with Rack(report) as rack:
         rack.form(witness=False)
         _silent_underlay(rack)
+        _storm_control(rack)
         _missing_vlan(rack)
         _handovers(rack)
         _silence(rack)
@@ -28,6 +29,12 @@ def _silent_underlay(rack):
     rack.check("until a next hop answers", rack.gateways[OTHER].wait_reason("UNDERLAY_SILENT", there=False, seconds=PATIENCE))
     rack.change(VOTER, "apply", "-f", "-", text=rack.document())
     rack.change(VOTER, "wait", "--for=programmed")
+
+
+def _storm_control(rack):
+    with dropping(rack.segment, VOTER, DROP_PROBES, (FROM_TRUNK,)):
+        has_moved = wait_until(lambda: OTHER in rack.forwarders().values(), 2.5 * HOLD_SECONDS, 0.2)
+        rack.check(f"the switch drops the claims of {VOTER}, whose other floods arrive, so nothing moves", not has_moved)
 
 
 def _missing_vlan(rack):

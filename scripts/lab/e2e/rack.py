@@ -23,6 +23,7 @@ from .redundancy_mlag import Bond
 VIDS = {"red": 101, "green": 102, "blue": 103, "grey": 104}
 ROLES = {**dict.fromkeys(GATEWAYS, "gateway"), WITNESS: "witness", COMPUTE: "host"}
 PATIENCE = 45.0  # seconds; bounds a hang
+LEASE_SECONDS = 0.5  # on the rack's timers
 HOLD_SECONDS = 2.0  # the hold time of claims on the rack's timers
 _FIRST_SILENT = 128  # station numbers below it belong to streams
 _NOT_REDUNDANT = {"SINGLE_FAILURE", "NO_FAILOVER", "MEMBER_SILENT", "FORWARDING_ALONE", "DRAINED", "LAG_MEMBER_OUT",

@@ -6,11 +6,12 @@ import re
 import socket
 from pathlib import Path
 
+from ..busy import busy_control_thread
 from ..capture import Port
 from ..netns import LabError, wait_until
 from ..parts import Part, Tier
 from .pair import COMPUTE, GATEWAYS, WITNESS
-from .rack import PATIENCE, ROLES, Rack
+from .rack import PATIENCE, ROLES, Rack, sibling
 
 PART = Part(tier=Tier.CI)
 _PAGE = Path(__file__).parents[3] / "docs/operate/recovery.md"
@@ -43,9 +44,12 @@ def run(report):
                 _follow(rack, words)
             rack.check(f"from {backup}: site and owners are back, and every VLAN passes", _site(rack) == site and rack.flows())
             rack.wait_redundant()
-        plug = rack.unplug(_FIRST)
-        rack.check("the new pair fails over", rack.forwards_all(GATEWAYS[1]))
+        name = rack.forwarders()["red"]
+        with busy_control_thread(rack.process(name).pid):
+            plug = rack.unplug(name)
+            rack.check("the new pair fails over, without the control thread of the old DF", rack.forwards_all(sibling(name)))
         plug()
+        rack.wait_redundant()
         _old_disk(rack, old_disk)
         _recent_macs(rack)
 

@@ -1,6 +1,6 @@
 """Every single failure around a pseudowire, and its repair: `./scripts/soak switches`.
 
-Each gap is printed beside the tree's own time plus 2 s. SLUICE_LAB_ONLY selects faults by a regular expression.
+No gap may exceed the tree's own time by more than the manual allows. SLUICE_LAB_ONLY selects faults by a regular expression.
 """
 
 import collections
@@ -11,12 +11,13 @@ import time
 from collections.abc import Callable, Iterator
 from operator import methodcaller
 
+from .. import gaps
 from ..netns import wait_until
 from ..parts import Part, Tier, Weight
 from ..report import Report
 from .chaos import were_under_way
 from .pair import GATEWAYS
-from .rack import PATIENCE
+from .rack import LEASE_SECONDS, PATIENCE
 from .two_switches import DIRECT, EAST, SWITCHES, WEST, LacpSpanRack, Repair, RingRack, Rstp, SpanRack, Stp
 
 PART = Part(weight=Weight.LONGEST, command="soak switches", tier=Tier.LONG)
@@ -91,11 +92,11 @@ class Watch:
         # Nobody has read status during the fault or repair itself, which may be a boot of many seconds.
         rack, self._true_at = self._rack, time.monotonic()
         returns = wait_until(lambda: self._is_steady() and is_over(time.monotonic() - self._began), 2 * PATIENCE, 0.25)
-        gap = max(rack.streams.outcome(way, self._first).gap_ms for way in self._ways) / 1000
-        limit = own_seconds + _MARGIN_SECONDS
+        gap = rack.streams.longest_loss(self._ways, self._first)
+        limit = own_seconds + gaps.limit("spanning tree", lease_seconds=LEASE_SECONDS)
         self._excuse_frames_under_way()
-        rack.check(f"{title}: gap {gap:.1f} s, {'within' if gap <= limit else 'OVER'} {limit} s; no loop, status true",
-                   returns and not self._untruth)
+        rack.check(f"{title}: gap {gap:.1f} of {limit:.0f} s; no loop, status true",
+                   returns and gap <= limit and not self._untruth)
         rack.report.block(self._untruth)
 
 
@@ -125,7 +126,7 @@ def run(report: Report) -> None:
         for fault in candidates:
             name = f"{title}: {fault.title}"
             if not only and (hole := next((why for part, why in _HOLES.items() if re.match(part, name)), None)):
-                report.skip(fault.title, hole)
+                report.block(f"left out: {fault.title}: {hole}")
             elif re.search(only, name):
                 faults.append(fault)
         # A failure must not spoil the faults after it, so those get a new rack.

@@ -58,6 +58,7 @@ class TallyTest(unittest.TestCase):
         self.assertTrue(self.streams.wait_flow(0.2, PATIENCE, self.streams.mark()))
         outcome = self.streams.outcome("there", first)
         self.assertGreater(outcome.lost, 100)
+        self.assertAlmostEqual(self.streams.longest_loss(["there"], first), outcome.lost / 1000, delta=0.05)
         # A tick is a millisecond, or longer where the sender was held up; it catches up by 20 at most.
         self.assertGreaterEqual(outcome.gap_ms, outcome.lost - 25, outcome)
 
