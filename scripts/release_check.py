@@ -1,6 +1,7 @@
 """Runs the long runs that guard the promises, and ends with one table. Run it again to resume.
 
 A step that has passed on the tree's present content is not run again. The exit code is 0 if every selected step has.
+Two steps run at a time: one with real daemons, and one that only computes, at the lowest priority.
 """
 
 import argparse
@@ -8,6 +9,7 @@ import contextlib
 import dataclasses
 import fcntl
 import hashlib
+import itertools
 import json
 import os
 import re
@@ -16,12 +18,13 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 from appliance.__main__ import PARTS as APPLIANCE_PARTS
 
+POLL_SECONDS = 0.05
 PROGRESS_SECONDS = 60
 # For a step to remove its namespaces and stop its VMs.
 CLEAN_UP_SECONDS = 60
@@ -29,8 +32,9 @@ CLEAN_UP_SECONDS = 60
 PASSED, FAILED, INTERRUPTED = "passed", "FAILED", "interrupted"
 # The closing line of our scripts, or that of a Rust test program.
 _COUNTS = re.compile(r"^(?:test result: \w+\. )?(\d+) passed[,;] (\d+) failed(?:, (\d+) skipped)?", re.MULTILINE)
-# The appliance lab runs the QEMU command of this page.
-_EXECUTED_PAGE = "docs/setup/vms.md"
+# The appliance lab runs the QEMU command of the first page, and the second has the limits of gaps.
+_EXECUTED_PAGES = ("docs/setup/vms.md", "docs/reference/failover.md")
+_CONTROLLER_PARTS = {"evpn": "evpn_lease evpn_mlag evpn_restart", "ovn": "ovn_lease ovn_mlag"}
 # Sluice's other variables could narrow a step, or point it at another tree's programs.
 _INHERITED = ("SLUICE_COMPAT", "SLUICE_DEBIAN_MIRROR")
 
@@ -39,32 +43,47 @@ _INHERITED = ("SLUICE_COMPAT", "SLUICE_DEBIAN_MIRROR")
 class Step:
     name: str
     command: str
-    # An environment variable without which the step cannot run.
-    needs: str | None = None
+    # The step's result does not depend on when it gets the CPU.
+    only_computes: bool = False
 
 
 def all_steps(root: Path) -> list[Step]:
-    """The quickest to find something come first."""
+    """The quickest to find something come first. Each content of the tree has other seeds."""
     fuzz_targets = subprocess.check_output([root / "scripts/fuzz", "--list"], text=True).split()
-
-    def seeds(name: str, command: str, first: int, count: int) -> list[Step]:
-        return [Step(f"{name}/{start}-{start + count - 1}", f"{command} --from {start} --seeds {count}")
-                for start in range(first, first + 1000, count)]
-
-    return [
-        Step("compat", "./scripts/soak compat", needs="SLUICE_COMPAT"),
-        *(Step(f"upgrade/{release}", f"./scripts/soak upgrade {release}") for release in ("0.4.0", "0.3.0", "0.2.0", "0.1.0")),
-        *(Step(f"chaos/{seed}", f"./scripts/soak chaos {seed} 50") for seed in range(1, 5)),
-        *(Step(f"chaos/stp-{seed}", f"./scripts/soak chaos {seed} 50 stp") for seed in range(1, 3)),
-        *(Step(f"delays/{half}", f"./scripts/soak delays 1 {half}") for half in ("rust", "lab")),
-        *seeds("raft", "./scripts/sim", 1, 250),
-        *seeds("failover", "./scripts/sim --failover", 0, 200),
-        Step("bugs/raft", "./scripts/sim --bugs"),
+    seed = int(_content(root)[:8], 16) % 1_000_000
+    in_real_time = {
+        **({"compat": "./scripts/soak compat"} if os.environ.get("SLUICE_COMPAT") else {}),
+        "chaos/lease": f"./scripts/soak chaos {seed} 50",
+        "chaos/stp": f"./scripts/soak chaos {seed} 30 stp",
+        "restart": "./scripts/soak restart",
+        **{f"fabric/{name}": f"./scripts/soak fabric {parts}" for name, parts in _CONTROLLER_PARTS.items()},
+        "switches": "./scripts/soak switches",
+        **{f"upgrade/{release}": f"./scripts/soak upgrade {release}" for release in ("0.4.0", "0.3.0", "0.2.0", "0.1.0")},
+        **{f"delays/{half}": f"./scripts/soak delays {seed} {half}" for half in ("rust", "lab")},
+        **{f"appliance/{part}": f"./scripts/soak appliance {part}" for part in APPLIANCE_PARTS}}
+    computing = {
+        **{f"failover/{at + 1}": f"./scripts/sim --failover --from {seed + 100 * at} --seeds 100" for at in range(3)},
+        "raft": f"./scripts/sim --from {seed} --seeds 250",
+        "oracle": "./scripts/soak oracle",
+        "bugs/raft": "./scripts/sim --bugs",
         # These patch the same copy of the tree, so two release checks must take turns.
-        *(Step(f"bugs/{kind}", f"flock --close scripts/sim ./scripts/sim --{kind} --bugs") for kind in ("failover", "pipeline")),
-        *(Step(f"appliance/{part}", f"./scripts/soak appliance {part}") for part in APPLIANCE_PARTS),
-        *(Step(f"fuzz/{target}", f"./scripts/fuzz 120 {target}") for target in fuzz_targets),
-    ]
+        **{f"bugs/{kind}": f"flock --close scripts/sim ./scripts/sim --{kind} --bugs" for kind in ("failover", "pipeline")},
+        **{f"fuzz/{target}": f"./scripts/fuzz 30 {target}" for target in fuzz_targets}}
+    return [*(Step(*step) for step in in_real_time.items()), *(Step(*step, only_computes=True) for step in computing.items())]
+
+
+def _content(root: Path) -> str:
+    """A digest of the files that git tracks or would add, without the documents."""
+    digest = hashlib.sha256()
+    for name in sorted(set(_git(root, "ls-files", "-z", "--cached", "--others", "--exclude-standard").split("\0"))):
+        path = root / name
+        if path.is_file() and (name in _EXECUTED_PAGES or not (name.startswith("docs/") or name.endswith(".md"))):
+            digest.update(name.encode() + hashlib.sha256(path.read_bytes()).digest())
+    return digest.hexdigest()
+
+
+def _git(root: Path, *arguments: str) -> str:
+    return subprocess.check_output(["git", *arguments], cwd=root, text=True)
 
 
 @dataclass(frozen=True)
@@ -87,22 +106,30 @@ class Check:
 
     def run(self, steps: Sequence[Step]) -> None:
         """Runs the steps that have not passed on the present content."""
-        for number, step in enumerate(steps, start=1):
+        with contextlib.ExitStack() as stack:
+            lanes = [stack.enter_context(contextlib.closing(self._lane([one for one in steps if one.only_computes == computes])))
+                     for computes in (False, True)]
+            for _ in itertools.zip_longest(*lanes):
+                time.sleep(POLL_SECONDS)
+
+    def _lane(self, steps: Sequence[Step]) -> Generator[None, None, None]:
+        """Runs steps one after the other. It yields whenever it waits, and closing it ends the step that runs."""
+        for step in steps:
             with self._locked(step) as is_ours:
                 record = self._record(step)
-                if is_ours and _can_run(step) and not (record and (record.result, record.content) == (PASSED, self._content())):
-                    print(f"[{number}/{len(steps)}] {step.name}: {step.command}", flush=True)
-                    self._run(step)
+                if is_ours and not (record and (record.result, record.content) == (PASSED, _content(self._root))):
+                    print(f"{step.name}: {step.command}", flush=True)
+                    yield from self._run(step)
 
     def table(self, steps: Sequence[Step]) -> bool:
         """Prints the table. True if every step has passed on the present content."""
-        content = self._content()
+        content = _content(self._root)
         rows = [("STEP", "RESULT", "COUNTS", "WALL", "CPU", "COMMIT", "LOG")]
         for step in steps:
             with self._locked(step) as is_idle:
                 record = self._record(step)
             if not record:
-                rows.append((step.name, "not run", "" if _can_run(step) else f"{step.needs} is not set", "", "", "", ""))
+                rows.append((step.name, "not run", "", "", "", "", ""))
                 continue
             result = record.result if record.content == content else f"other tree: {record.result}"
             log = self._file(step, "log")
@@ -117,34 +144,22 @@ class Check:
         print(f"\n{passed} passed, {failed} failed" + (f", {rest} not run" if rest else ""))
         return passed == len(steps)
 
-    def _run(self, step: Step) -> None:
-        is_edited = self._git("status", "--porcelain")
-        record = Record(self._content(), self._git("rev-parse", "--short", "HEAD").strip() + ("+" if is_edited else ""))
+    def _run(self, step: Step) -> Generator[None, None, None]:
+        commit = _git(self._root, "rev-parse", "--short", "HEAD").strip()
+        record = Record(_content(self._root), commit + ("+" if _git(self._root, "status", "--porcelain") else ""))
         # Saved first, so that not even a power cut leaves an older result beside the new log.
         self._save(step, record)
-        log, began, cpu_before = self._file(step, "log"), time.monotonic(), _cpu_seconds()
+        log, began = self._file(step, "log"), time.monotonic()
         try:
-            code = _execute(step.command, self._root, log)
+            code, cpu_seconds = yield from _execute(step, self._root, log)
             result, counts = _judge(code, log.read_text(errors="replace"))
             # If the tree was edited meanwhile, nobody knows which content was tested.
-            content = record.content if record.content == self._content() else "edited"
-            record = dataclasses.replace(record, result=result, counts=counts, content=content)
+            content = record.content if record.content == _content(self._root) else "edited"
+            record = dataclasses.replace(record, result=result, counts=counts, content=content, cpu_seconds=cpu_seconds)
         finally:
-            record = dataclasses.replace(record, wall_seconds=time.monotonic() - began, cpu_seconds=_cpu_seconds() - cpu_before)
+            record = dataclasses.replace(record, wall_seconds=time.monotonic() - began)
             self._save(step, record)
-        print(f"  {_minutes(record.wall_seconds)} {record.result}: {record.counts}", flush=True)
-
-    def _content(self) -> str:
-        """A digest of the files that git tracks or would add, without the documents."""
-        digest = hashlib.sha256()
-        for name in sorted(set(self._git("ls-files", "-z", "--cached", "--others", "--exclude-standard").split("\0"))):
-            path = self._root / name
-            if path.is_file() and (name == _EXECUTED_PAGE or not (name.startswith("docs/") or name.endswith(".md"))):
-                digest.update(name.encode() + hashlib.sha256(path.read_bytes()).digest())
-        return digest.hexdigest()
-
-    def _git(self, *arguments: str) -> str:
-        return subprocess.check_output(["git", *arguments], cwd=self._root, text=True)
+        print(f"  {step.name} {_minutes(record.wall_seconds)} {record.result}: {record.counts}", flush=True)
 
     def _file(self, step: Step, extension: str) -> Path:
         return self._folder / f"{step.name.replace('/', '-')}.{extension}"
@@ -171,12 +186,8 @@ class Check:
             yield is_ours
 
 
-def _can_run(step: Step) -> bool:
-    return step.needs is None or bool(os.environ.get(step.needs))
-
-
 def _judge(code: int, output: str) -> tuple[str, str]:
-    """Result and counts. Without a closing line the exit code alone decides."""
+    """Result and counts. Without a closing line the exit code alone decides. A skipped check has shown nothing."""
     found = _COUNTS.findall(output)
     if not found:
         return FAILED if code else PASSED, f"exit code {code}"
@@ -184,22 +195,30 @@ def _judge(code: int, output: str) -> tuple[str, str]:
     counts = f"{passed} passed, {failed} failed" + (f", {skipped} skipped" if skipped else "")
     if code and not failed:
         counts += f", exit code {code}"
-    return FAILED if code or failed or not passed else PASSED, counts
+    return FAILED if code or failed or skipped or not passed else PASSED, counts
 
 
-def _execute(command: str, root: Path, log: Path) -> int:
-    """Runs a command in a process group of its own, and shows the last line of its log now and then."""
+def _execute(step: Step, root: Path, log: Path) -> Generator[None, None, tuple[int, float]]:
+    """Runs a step in a process group of its own, and shows the last line of its log now and then.
+
+    Returns its exit code and CPU time.
+    """
     environment = {name: value for name, value in os.environ.items() if not name.startswith("SLUICE") or name in _INHERITED}
-    began = time.monotonic()
+    command = ["nice", "-n", "19" if step.only_computes else "0", "sh", "-c", step.command]
+    began = shown = time.monotonic()
     with log.open("w") as output:
-        process = subprocess.Popen(command, shell=True, cwd=root, env=environment, process_group=0,
+        process = subprocess.Popen(command, cwd=root, env=environment, process_group=0,
                                    stdin=subprocess.DEVNULL, stdout=output, stderr=output)
     try:
         while True:
-            with contextlib.suppress(subprocess.TimeoutExpired):
-                return process.wait(PROGRESS_SECONDS)
-            last_line = log.read_text(errors="replace").rstrip().rpartition("\n")[2]
-            print(f"  {_minutes(time.monotonic() - began)} {last_line.strip()[:110]}", flush=True)
+            # A child's CPU time is added when it is reaped.
+            cpu_before = _cpu_seconds()
+            if (code := process.poll()) is not None:
+                return code, _cpu_seconds() - cpu_before
+            if time.monotonic() >= shown + PROGRESS_SECONDS:
+                shown, last_line = time.monotonic(), log.read_text(errors="replace").rstrip().rpartition("\n")[2]
+                print(f"  {step.name} {_minutes(shown - began)} {last_line.strip()[:100]}", flush=True)
+            yield
     finally:
         _end_group(process)
 

@@ -82,8 +82,8 @@ class ReleaseCheckTest(unittest.TestCase):
 
     def test_exit_code_and_closing_line_must_both_be_good(self):
         steps = [("a", f"{_PASS}; false"), ("b", f"{_PASS}; echo 3 passed, 1 failed"),
-                 ("c", "echo 'test result: ok. 0 passed; 0 failed; 0 ignored'")]
-        self.check(steps, ["a", "b", "c"], "0 passed, 3 failed")
+                 ("c", "echo 'test result: ok. 0 passed; 0 failed; 0 ignored'"), ("d", f"{_PASS}, 1 skipped")]
+        self.check(steps, ["a", "b", "c", "d"], "0 passed, 4 failed")
 
     def test_documents_and_commits_keep_a_result_and_code_does_not(self):
         steps = [("a", _PASS)]
@@ -124,10 +124,21 @@ class ReleaseCheckTest(unittest.TestCase):
         self.check(steps, ["b/2", "a/1", "a/2"], "3 passed, 0 failed", "b/2", "a")
         self.assertEqual(self.start(steps, "c").wait(PATIENCE), 2)
 
-    def test_a_step_without_its_variable_is_shown_as_not_run(self):
-        steps = [("a", 'test "$SLUICE_COMPAT" -a -z "$SLUICE_LAB_KINDS"', "SLUICE_COMPAT")]
-        self.assertIn("SLUICE_COMPAT is not set", self.check(steps, [], "0 passed, 0 failed, 1 not run", SLUICE_COMPAT=""))
+    def test_no_variable_narrows_a_step(self):
+        steps = [("a", 'test "$SLUICE_COMPAT" -a -z "$SLUICE_LAB_KINDS"')]
         self.check(steps, ["a"], "1 passed, 0 failed", SLUICE_COMPAT="check.py", SLUICE_LAB_KINDS="kill")
+
+    def test_a_step_that_only_computes_runs_beside_the_others_at_the_lowest_priority(self):
+        steps = [("a", "until test -e target/done; do sleep 0.05; done"), ("b", 'touch target/done; test "$(nice)" = 19', True)]
+        self.assertEqual(self.start(steps).wait(PATIENCE), 0)
+
+    def test_seeds_follow_the_content_of_the_tree(self):
+        self.write("scripts/fuzz", "#!/bin/sh")
+        (self.root / "scripts/fuzz").chmod(0o755)
+        first, again = (release_check.all_steps(self.root) for _ in range(2))
+        self.write("code.rs", "2")
+        self.assertEqual(first, again)
+        self.assertNotEqual(first, release_check.all_steps(self.root))
 
     def test_every_fuzz_target_and_appliance_part_is_a_step(self):
         checkout = Path(release_check.__file__).parents[1]
