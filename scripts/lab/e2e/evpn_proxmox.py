@@ -15,7 +15,8 @@ def run(report: Report) -> None:
     with RoutedPair(report) as pair:
         for number in (1, 2):
             node = pair.add_namespace(number)
-            configuration = mesh(ASN + number, node.address, pair.addresses, "external", {vni: f"{ASN}:{vni}" for vni in NETWORKS})
+            targets = {vni: f"{ASN}:{vni}" for vni in NETWORKS}
+            configuration = mesh(ASN + number, node.address, pair.addresses, "external", targets)
             pair.set_up(node, proxmox_devices(node.address, has_vrf=False), configuration)
         pair.follow_guide("--external")
         pair.check_addresses()

@@ -76,7 +76,8 @@ class Machines:
     def shell(self, machine: str, command: str, *, check: bool = True) -> "subprocess.CompletedProcess[str]":
         sluice = [os.path.abspath(os.environ["SLUICE"]), "--endpoints", f"unix:{self.sockets.get(machine)}", "--timeout", "60s"]
         return self.lab.execute(self.spaces[machine], "sh", "-ec", f'sluice() {{ {shlex.join(sluice)} "$@"; }}\n{command}',
-                                cwd=self.lab.folder, check=check, timeout=120, env=os.environ | {"NO_COLOR": "1", "COLUMNS": "120"})
+                                cwd=self.lab.folder, check=check, timeout=120,
+                                env=os.environ | {"NO_COLOR": "1", "COLUMNS": "120"})
 
     def _start_gateway(self, name: str) -> None:
         number, space = len(self.gateways) + 1, self.spaces[name]
