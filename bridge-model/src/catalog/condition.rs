@@ -375,10 +375,10 @@ conditions! {
         remedy: "Allow the VLAN on the switch port and on the links between the switches, or leave it out of the trunk's `allowed` list.",
         details: "The message names one trunk if another receives frames in the VLAN, and otherwise both. See docs/redundancy/trunk-probes.md.";
     StaleVni = "STALE_VNI", Warning,
-        meaning: "An external VTEP sends a VNI that a bridge had before a change, and that no bridge has now.",
-        effect: "Its frames are dropped as `vni_unknown`, so the end hosts behind it are cut off from that bridge.",
+        meaning: "An external VTEP sends a VNI that a bridge had before a change, or the VNI of a bridge that its tunnel does not carry.",
+        effect: "Its frames are dropped as `vni_unknown` or `vtep_unknown`, so the end hosts behind it are cut off from that bridge.",
         remedy: "Run `sluice undo` if the change was a slip. Otherwise give the VTEP the new VNI (for Linux, see `sluice fabric linux`), move its guests there, and delete the former VNI.",
-        details: "The condition clears a minute after the last such frame. A VNI counts for as long as the change is in the history.";
+        details: "The condition clears a minute after the last such frame. A former VNI counts for as long as the change is in the history.";
     VlanReflects = "VLAN_REFLECTS", Warning,
         meaning: "Loop probes come back on the VLAN and trunk that they were sent on.",
         effect: "Flooded frames come back too, so end hosts in the overlay get them twice and their MACs flap. Nothing is blocked, because one end host can cause this.",

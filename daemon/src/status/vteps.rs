@@ -27,7 +27,9 @@ pub(super) fn conditions(
     let groups = recent(site, observed, now, DropReason::GroupUnknown, SHOWN);
     let groups = groups.filter_map(|it| unknown_group(site, it));
     let vnis = stale_vnis(site, observed, now).map(|stale| stale.condition(site));
-    for condition in groups.chain(vnis) {
+    let uncarried = recent(site, observed, now, DropReason::VtepUnknown, STALE_SHOWN);
+    let uncarried = uncarried.filter_map(|it| uncarried_bridge(site, it));
+    for condition in groups.chain(vnis).chain(uncarried) {
         let is_same = |other: &Condition| {
             other.reason == condition.reason && other.object == condition.object
         };
@@ -90,6 +92,26 @@ impl StaleVni<'_> {
         let remedy = Some(format!("Run `sluice undo` if the change was a slip. Otherwise {step}."));
         Condition { remedy, ..Condition::new(Reason::StaleVni, format!("tunnels/{name}"), message) }
     }
+}
+
+/// Names a VTEP that sends the VNI of a bridge which its tunnel does not carry. This changes no verdict, or any VTEP
+/// could cast doubt on the VLANs of others.
+fn uncarried_bridge(site: &SiteView, Outer { source, vni, .. }: Outer) -> Option<Condition> {
+    let bridge = site.topology.bridges.values().find(|bridge| bridge.vni == Some(vni))?;
+    let to_it = || site.topology.tunnels.values().filter(|tunnel| tunnel.remote == source);
+    let name = &to_it().next().filter(|_| !to_it().any(|tunnel| tunnel.carries(bridge)))?.name;
+    let message = format!(
+        "{source} sends VNI {vni} of bridges/{}, which its tunnel does not carry",
+        bridge.name
+    );
+    let remedy = Some(format!(
+        "Run `sluice set tunnels/{name} bridges+={}` if its guests belong there. Otherwise delete VNI {vni} on {name}.",
+        bridge.name
+    ));
+    Some(Condition {
+        remedy,
+        ..Condition::new(Reason::StaleVni, format!("tunnels/{name}"), message)
+    })
 }
 
 /// Returns `None` if the current site would no longer refuse the frame.
@@ -186,6 +208,26 @@ mod tests {
         assert_eq!(messages(5001, Duration::ZERO), expected);
         assert_eq!(messages(5001, STALE_SHOWN), "");
         assert_eq!(messages(7, Duration::ZERO), "");
+    }
+
+    #[test]
+    fn vtep_that_sends_the_vni_of_a_bridge_that_it_has_lost_is_named() {
+        let messages = |vnis: &str| {
+            let site = format!(
+                "hosts: [{{name: gw-a, vtep: 192.0.2.1}}]\nbridges: [{{name: web, vni: 5001}}]\n\
+                 tunnelZones: [{{name: dc, kind: vxlan, hosts: [gw-a]}}]\n\
+                 tunnels: [{{name: hv, zone: dc, remote: 192.0.2.9, vnis: {vnis}}}]"
+            );
+            let (shared, mut list) = (testing::shared(&site, &[]), Vec::new());
+            let mut observed = shared.observed.lock();
+            let sample = DropSample { reason: DropReason::VtepUnknown, ..sample() };
+            observed.samples.keep(Duration::ZERO, sample);
+            conditions(&shared.site(), &observed, Duration::ZERO, &mut list);
+            list.into_iter().map(|it| it.message).collect::<String>()
+        };
+
+        let expected = "192.0.2.9 sends VNI 5001 of bridges/web, which its tunnel does not carry";
+        assert_eq!([messages("[7]"), messages("all")], [expected, ""]);
     }
 
     #[test]

@@ -47,7 +47,8 @@ pub(super) fn hide_payloads(response: &mut v1::ListDropsResponse, caller: Option
 
 fn summary(sample: &DropSample) -> String {
     let text = wire::text::describe(&sample.head);
-    match Outer::of_sample(sample).filter(|_| sample.reason == DropReason::VniUnknown) {
+    let is_of_tunnel = matches!(sample.reason, DropReason::VniUnknown | DropReason::VtepUnknown);
+    match Outer::of_sample(sample).filter(|_| is_of_tunnel) {
         Some(outer) => format!("{text} VNI {}", outer.vni),
         None => text,
     }

@@ -33,10 +33,11 @@ const MAX_WAITING: usize = 4096;
 
 /// What a worker has punted, as far as the control thread needs it.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "nearly all are frames")]
 pub enum Punted {
     Frame(PuntFrame),
     /// A current claim, with the trunk and VLAN of its arrival.
-    Claim(Name, VlanId, Box<Claim>),
+    Claim(Name, VlanId, Claim),
 }
 
 #[derive(Debug)]
@@ -127,7 +128,7 @@ impl TrunkWatch {
     ) -> Option<Punted> {
         let received = self.keeper.claims.open(payload)?;
         let is_current = self.keeper.with_gateway(|gateway| gateway.claims().is_current(&received));
-        let claim = is_current.then(|| Box::new(received.claim.clone()));
+        let claim = is_current.then(|| received.claim.clone());
         self.keeper.claims.put(Source::Trunk(trunk.clone(), vid), received);
         let (claim, segment) = (claim?, &site.topology.trunks.get(trunk)?.gateway_bridge);
         if claim.host != site.view.host && claim.was_sent_in(segment, vid) {

@@ -117,7 +117,9 @@ impl Scene {
 
     pub(super) fn without_vteps(mut self, vids: &[u16]) -> Self {
         for trunks in self.reports.values_mut().filter_map(|report| report.trunks.as_mut()) {
-            trunks.values_mut().for_each(|report| report.without_vteps = set(vids));
+            for report in trunks.values_mut() {
+                report.without_vteps = set(vids);
+            }
         }
         self
     }
