@@ -33,7 +33,7 @@ PASSED, FAILED, INTERRUPTED = "passed", "FAILED", "interrupted"
 # The closing line of our scripts, or that of a Rust test program.
 _COUNTS = re.compile(r"^(?:test result: \w+\. )?(\d+) passed[,;] (\d+) failed(?:, (\d+) skipped)?", re.MULTILINE)
 # The appliance lab runs the QEMU command of the first page, and the second has the limits of gaps.
-_EXECUTED_PAGES = ("docs/setup/vms.md", "docs/reference/failover.md")
+_EXECUTED_PAGES = ("docs/setup/vms.md", "docs/reference/failover-cases.md")
 _CONTROLLER_PARTS = {"evpn": "evpn_lease evpn_mlag evpn_restart", "ovn": "ovn_lease ovn_mlag"}
 # Sluice's other variables could narrow a step, or point it at another tree's programs.
 _INHERITED = ("SLUICE_COMPAT", "SLUICE_DEBIAN_MIRROR")

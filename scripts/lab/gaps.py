@@ -5,7 +5,7 @@ from pathlib import Path
 
 from .parts import IS_THOROUGH
 
-_PAGE = Path(__file__).parents[2] / "docs/reference/failover.md"
+_PAGE = Path(__file__).parents[2] / "docs/reference/failover-cases.md"
 _DEFAULT_LEASE, _SCALE = 0.02, 0.3
 # The short runs share their CPUs with other tests, so a daemon may not run for seconds while the frames go on.
 _STALL_SECONDS = 2 if IS_THOROUGH else 8

@@ -102,7 +102,7 @@ conditions! {
         meaning: "The file in the state folder that keeps the interfaces of `sluice interface add` could not be read at start-up.",
         effect: "These interfaces are missing, and no interface can be added or removed through the API. The interfaces of the node file work.",
         remedy: "Repair the file or move it away, then run `sluice interface reload`.",
-        details: "sluiced does not write to the file while it is damaged. See docs/operate/interfaces.md.";
+        details: "sluiced does not write to the file while it is damaged. See docs/setup/vms.md#add-and-remove-interfaces.";
     RevisionRefused = "REVISION_REFUSED", Error,
         meaning: "The cluster has committed a revision that this host cannot run in full.",
         effect: "This host runs what the message says: the part that fits, an older revision, or nothing. If it lacks VLANs, other gateways forward in its place where they can.",
@@ -126,7 +126,7 @@ conditions! {
     ForwarderConflict = "FORWARDER_CONFLICT", Error,
         meaning: "A gateway that is not in step with this cluster wants to forward the same VLANs.",
         effect: "One of the two has yielded, so no frame is doubled. Hosts that send to the one that has yielded do not reach these VLANs.",
-        remedy: "Decide which cluster stays. Join the other gateway to it (\"Replace a host\" in docs/setup/cluster.md), or stop it, or remove these VLAN links from its site.",
+        remedy: "Decide which cluster stays. Join the other gateway to it (\"Replace a host\" in docs/operate/recovery.md), or stop it, or remove these VLAN links from its site.",
         details: "Typical causes are a gateway that has lost its state folder, a cloned disk, and hosts that return after their cluster was founded anew. Both gateways report the condition.";
     NoLeader = "NO_LEADER", Error,
         meaning: "The cluster has no leader, because a majority of the voters cannot reach each other.",
@@ -177,7 +177,7 @@ conditions! {
         meaning: "A trunk has carrier, but continuity checks show that its switch port passes no frames in one direction or in both.",
         effect: "The trunk is withdrawn, and its VLANs move. Those that no other trunk can take are cut off.",
         remedy: "Check the switch port: its VLANs, spanning tree state, ACLs and error counters, and both fibres. The trunk returns by itself when probes pass.",
-        details: "In mode `stp-transparent` it means that no trunk of the host forwards, as is normal while the switches listen after a start. See docs/redundancy/trunk-probes.md.";
+        details: "In mode `stp-transparent` it means that no trunk of the host forwards, as is normal while the switches listen after a start. See docs/operate/redundancy.md#continuity-checks.";
     LoopCut = "LOOP_CUT", Error,
         meaning: "Loop detection found that frames sent on one port or VLAN come back on another or through a tunnel, and has blocked one end.",
         effect: "The VLAN on this trunk, or this access port, carries no traffic. The other end of the loop and all other VLANs keep forwarding.",
@@ -199,7 +199,7 @@ conditions! {
         meaning: "This gateway's underlay has carrier but passes no frames, in one direction or in both, while that of another gateway works.",
         effect: "No tunnel of this host works. Other gateways forward its VLANs if they can, and it leaves its shared LAGs to them.",
         remedy: "Check the switch port of the underlay: its VLAN, spanning tree state, ACLs and error counters, and both fibres. The gateway becomes a backup when a next hop answers again.",
-        details: "It needs no BFD. If no gateway gets an answer, the peers may just be off, so only NEIGHBOR_UNRESOLVED is reported. See docs/redundancy/failover.md.";
+        details: "It needs no BFD. If no gateway gets an answer, the peers may just be off, so only NEIGHBOR_UNRESOLVED is reported. See docs/reference/failover-cases.md#faults.";
     AddressConflict = "ADDRESS_CONFLICT", Error,
         meaning: "Another device uses an underlay IP address of this host.",
         effect: "Tunnels flap, because neighbours send to whichever device they heard last.",
@@ -302,7 +302,7 @@ conditions! {
     MemberStoreUnavailable = "MEMBER_STORE_UNAVAILABLE", Warning,
         meaning: "Another gateway or witness cannot use its store, or its log contradicts the leader's.",
         effect: "That member stores no changes, so changes stop if another voter fails.",
-        remedy: "On that member, free space for the `state` folder or make it writable. If its store is damaged or its log has diverged, remove the member and join it again: see docs/operate/recovery.md.";
+        remedy: "On that member, free space for the `state` folder or make it writable. If its store is damaged or its log has diverged, remove the member and join it again: see docs/operate/recovery.md#a-damaged-store.";
     MemberSilent = "MEMBER_SILENT", Warning,
         meaning: "This host has not heard from another cluster member for several seconds.",
         effect: "What that member last reported may be out of date. Without a majority of the voters, nothing can be changed.",
@@ -321,7 +321,7 @@ conditions! {
         meaning: "The wall clock of a member is more than five seconds from the cluster time, the median of the gateways' and witnesses' clocks.",
         effect: "That member's events and log lines have wrong times, and it may refuse the certificates of remote clients. Forwarding and fail-over do not use the wall clock.",
         remedy: "Synchronise that member's clock with NTP (`timedatectl`). No restart is needed.",
-        details: "If there are only two clocks to compare, each member names the other: check both. See docs/operate/clocks.md.";
+        details: "If there are only two clocks to compare, each member names the other: check both. See docs/operate/recovery.md#clocks.";
     CertificateExpiring = "CERTIFICATE_EXPIRING", Warning,
         meaning: "A certificate or CA that this host or a controller uses expires soon.",
         effect: "None until the date in the message; then connections that depend on it fail.",
@@ -344,7 +344,7 @@ conditions! {
         meaning: "One of several underlay paths to another host or an external VTEP has failed.",
         effect: "Flows take the other paths, with less bandwidth and redundancy. They return when the path has worked for 5 s.",
         remedy: "Check the router that the message names, and its links and routes towards the peer. `sluice tunnels -o wide` shows each path.",
-        details: "There is one condition for each next hop. How paths are probed is described in docs/setup/underlay.md.";
+        details: "There is one condition for each next hop. How paths are probed is described in docs/setup/tunnels.md#two-uplinks.";
     PathMtu = "PATH_MTU", Warning,
         meaning: "Ports of a bridge accept larger packets than its tunnels can carry.",
         effect: "Packets that are too large for a tunnel leave in fragments, at a limited rate, if the zone's `fragmentation` covers them. The others are dropped as `mtu_exceeded`, and the sender gets an ICMP error if it uses IPv6 or sets the don't-fragment bit.",
@@ -363,17 +363,17 @@ conditions! {
         meaning: "The pseudowire of a gateway bridge passes no data. The message says why.",
         effect: "Each gateway uses only its own trunk. If the switches have no other path to each other, a VLAN reaches the servers of one switch only.",
         remedy: "Repair what the message names. After a start or a repair, wait for spanning tree.",
-        details: "Both switch ports must run spanning tree. See docs/redundancy/spanning-tree.md.";
+        details: "Both switch ports must run spanning tree. See docs/setup/spanning-tree.md.";
     TrunkProbesLost = "TRUNK_PROBES_LOST", Warning,
         meaning: "Probes or claims between two trunks of a gateway bridge are lost, and the evidence does not show which trunk is at fault.",
         effect: "No VLAN is moved. The VLANs of either trunk may be cut off from all or part of the physical network.",
         remedy: "Check both switch ports, the path between them, and that the switches flood 03:53:4c:50:52:42. To move the VLANs off a trunk, set `admin: down` on it.",
-        details: "In a quiet network, a broadcast from an end host usually shows which trunk is at fault, unless that trunk forwards no VLAN and can still send. See docs/redundancy/trunk-probes.md.";
+        details: "In a quiet network, a broadcast from an end host usually shows which trunk is at fault, unless that trunk forwards no VLAN and can still send. See docs/operate/redundancy.md#continuity-checks.";
     VlanMissing = "VLAN_MISSING", Warning,
         meaning: "Probes or claims pass between two trunks in some VLANs, but not in those that the message names.",
         effect: "If the message names one trunk, another forwards the VLAN. If it names both, nothing moves, and the VLAN may be cut off.",
         remedy: "Allow the VLAN on the switch port and on the links between the switches, or leave it out of the trunk's `allowed` list.",
-        details: "The message names one trunk if another receives frames in the VLAN, and otherwise both. See docs/redundancy/trunk-probes.md.";
+        details: "The message names one trunk if another receives frames in the VLAN, and otherwise both. See docs/operate/redundancy.md#continuity-checks.";
     StaleVni = "STALE_VNI", Warning,
         meaning: "An external VTEP sends a VNI that a bridge had before a change, or the VNI of a bridge that its tunnel does not carry.",
         effect: "Its frames are dropped as `vni_unknown` or `vtep_unknown`, so the end hosts behind it are cut off from that bridge.",
@@ -462,7 +462,7 @@ conditions! {
         meaning: "A gateway bridge has trunks on several hosts, but the cluster lacks the three arbiters that tell a dead gateway from one that is cut off.",
         effect: "If a gateway crashes, its VLANs stop until it is back. They do move when its trunk fails, or when it is drained or stopped.",
         remedy: "Join the missing gateway, if there is one. Otherwise add a witness on a third machine: `sluice cluster token --join witness`.",
-        details: "A witness forwards nothing and needs no DPDK. Without one, see `failoverWithoutWitness` in docs/redundancy/failover.md.";
+        details: "A witness forwards nothing and needs no DPDK. Without one, see `failoverWithoutWitness` in docs/operate/redundancy.md#two-gateways-without-a-witness.";
     SingleFailure = "SINGLE_FAILURE", Info,
         meaning: "A VLAN has a single point of failure: the loss of one host, one trunk, one arbiter or one network of the heartbeats would stop it.",
         effect: "None yet.",
@@ -472,7 +472,7 @@ conditions! {
         meaning: "Trunks that could replace each other are checked only for carrier: a host has several, and they have neither trunk probes nor LACP.",
         effect: "None yet. If a switch port keeps its link up and passes nothing, the VLANs of its trunk stop without a fail-over or an alarm.",
         remedy: "Set `trunkProbes: true` on the gateway bridge. A LAG with LACP and without `fallback` also detects a silent link.",
-        details: "A static LAG has no LACP, and one with `fallback` goes on without it. In mode `stp-transparent`, spanning tree covers a host that has two trunks. See docs/redundancy/trunk-probes.md.";
+        details: "A static LAG has no LACP, and one with `fallback` goes on without it. In mode `stp-transparent`, spanning tree covers a host that has two trunks. See docs/operate/redundancy.md#continuity-checks.";
     Drained = "DRAINED", Info,
         meaning: "An operator has drained a host, so it forwards no VLANs.",
         effect: "Other gateways forward its VLANs, and the drained host is not a backup forwarder for them. VLANs left without a forwarder are reported as VLANS_WAITING.",
@@ -495,7 +495,7 @@ conditions! {
         meaning: "Transit between the trunks of this host does not carry everything that a cable would.",
         effect: "BPDUs pass, so spanning tree may choose this path for all VLANs. The frames that the message names are then lost or changed.",
         remedy: "Give all trunks of the gateway bridge `allowed: 1-4094`, the same `native` and `nativeEgress: untagged`, or change the key that the message names. If the switches send no such frames here, do nothing.",
-        details: "What transit carries is described in docs/redundancy/spanning-tree.md.";
+        details: "What transit carries is described in docs/reference/trunk-protocols.md#what-transit-carries.";
     PathNarrow = "PATH_NARROW", Info,
         meaning: "The path to another host or an external VTEP carries smaller packets than this host's underlay links.",
         effect: "The tunnel uses the smaller MTU on all its paths. PATH_MTU is raised too if a port accepts packets that no longer fit.",

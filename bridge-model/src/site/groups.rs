@@ -88,7 +88,7 @@ site_keys! {
         /// The LAG that carries the link, instead of `interface`. All its members have to be on this
         /// host. It may also carry a trunk, except in mode `mlag`.
         lag: Option<Name> = None => Key::optional("lag", NAME)
-            .note("See [Two NICs in one LAG](../setup/underlay.md#two-nics-in-one-lag).");
+            .note("See [Two NICs in one LAG](../setup/tunnels.md#two-nics-in-one-lag).");
     }
 }
 

@@ -60,7 +60,7 @@ fn section(kind: Kind) -> KeyInfo {
             holds: "{heartbeatInterval: 5ms, multiplier: 4}",
             default: Some("these values".to_owned()),
             note: Some(
-                "It is one mapping, not a list: see [Fail-over timers](../redundancy/failover-timers.md).",
+                "It is one mapping, not a list: see [Fail-over timers](../operate/redundancy.md#timers).",
             ),
             ..list(
                 TimerKeys::keys(),

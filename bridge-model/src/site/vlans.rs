@@ -231,7 +231,7 @@ pub(super) fn reference() -> KeyInfo {
     ];
     let meaning = "The short form of a bridge with its VLAN link; it takes the other keys of both. In \
                    a value, {vid} stands for the VID, and {vid+N} for the VID plus N.";
-    let note = Some("See [VLANs](../operate/vlans.md).");
+    let note = Some("See [VLANs](../operate/changes.md#vlans).");
     KeyInfo { note, keys, ..key(KEY, "a list", Some("empty"), meaning) }
 }
 

@@ -210,7 +210,7 @@ site_errors! {
     } = "pseudowire_unfit",
         meaning: "`pseudowire` needs `transit` and at most two trunks. These must be on two hosts of one tunnel zone, and share no interface with the underlay.",
         message: ("{object}: a pseudowire needs {need}"),
-        help: ("follow \"Two hosts, two switches\" in docs/redundancy/spanning-tree.md, or remove `pseudowire` from {object}"),
+        help: ("follow \"Two hosts, two switches\" in docs/setup/spanning-tree.md, or remove `pseudowire` from {object}"),
         spot: FieldPath::of("pseudowire"), other: None;
     MirrorTaken {
         /// The mirrored port.

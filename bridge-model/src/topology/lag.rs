@@ -20,7 +20,7 @@ site_keys! {
         /// The LAG members. They may be on several hosts if the LAG carries a trunk of a gateway
         /// bridge in mode `mlag`.
         members: Vec<Binding> = Vec::new() => Key::new("members", LAG_MEMBERS).required()
-            .note("A LAG member carries nothing else. See [LAG and MLAG](../redundancy/mlag.md).");
+            .note("A LAG member carries nothing else. See [LAG and MLAG](../setup/trunks.md#lag-and-mlag).");
         /// How it speaks LACP.
         lacp: LacpOptions => Group::<LacpOptions, _>::inline();
     }
@@ -33,7 +33,7 @@ site_keys! {
         /// Whether this side starts LACP, or only answers the switch. A `static` LAG has no LACP, and
         /// uses every LAG member that has carrier.
         mode: Mode = Mode::Active => Key::new("lacp", LACP_MODE).api(&["passive", "noLacp"])
-            .note("Of the keys below it reads only `minLinks`. See [Without LACP](../redundancy/mlag.md#without-lacp).");
+            .note("Of the keys below it reads only `minLinks`. See [Without LACP](../setup/trunks.md#without-lacp).");
         /// While no LAG member hears an LACP partner, one of them carries all traffic, as a server
         /// needs to boot from the network.
         fallback: bool = false => Key::new("fallback", BOOL);

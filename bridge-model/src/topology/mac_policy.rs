@@ -10,7 +10,7 @@ site_keys! {
         /// Source MACs are learned. With false, frames still pass, and frames to those MACs are unknown
         /// unicast. False on a bridge holds for all its ports and tunnels.
         learning: bool = true => Key::new("learning", BOOL)
-            .note("See [MAC learning](../setup/macs.md).");
+            .note("See [MAC learning](../setup/port-security.md#mac-learning).");
         /// Unicast to a MAC that is not in the MAC table is flooded out of the port. False on a bridge
         /// holds for all its ports and tunnels. Broadcast and multicast are always flooded.
         flood_unknown_unicast: bool = true => Key::new("floodUnknownUnicast", BOOL);

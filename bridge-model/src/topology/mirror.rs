@@ -48,7 +48,7 @@ site_keys! {
         /// An interface of the port's host that gets a copy of the port's frames (SPAN). It must carry no
         /// port, LAG or underlay link; several ports may share it.
         to: Option<Name> = None => Key::optional("mirrorTo", NAME)
-            .note("See [Mirror ports](../operate/capture.md#mirror-ports).");
+            .note("See [Mirror ports](../operate/troubleshooting.md#mirror-ports).");
         /// Which frames `mirrorTo` gets: those that the port receives, those that it sends, or both.
         direction: Option<Direction> = None
             => Key::optional("mirrorDirection", DIRECTION).unset("both");

@@ -115,10 +115,10 @@ site_keys! {
         /// answered where they arrive and not flooded. Repeated questions, probes, duplicate address
         /// detection and announcements always pass.
         neighbor_suppression: bool = false => Key::new("neighborSuppression", BOOL)
-            .note("See [ARP and ND suppression](../setup/suppression.md).");
+            .note("See [ARP and ND suppression](../setup/port-security.md#arp-and-nd-suppression).");
         /// The segment size that TCP peers announce to each other through a tunnel is lowered to what
         /// fits the bridge's effective MTU.
-        mss_clamp: bool = false => Key::new("mssClamp", BOOL).note("See [MTU](../setup/mtu.md).");
+        mss_clamp: bool = false => Key::new("mssClamp", BOOL).note("See [MTU](../setup/tunnels.md#mtu).");
         /// The administrative state. While it is `down`, frames are dropped as admin_down.
         admin: AdminState = AdminState::Up => Key::new("admin", ADMIN);
     }
@@ -184,15 +184,15 @@ site_keys! {
         transit: bool = false => Key::new("transit", BOOL).note("They keep their tags.");
         /// With `transit`, for two hosts with one trunk each: BPDUs and data pass between the trunks over the underlay.
         pseudowire: bool = false => Key::new("pseudowire", BOOL)
-            .note("See [Two hosts, two switches](../redundancy/spanning-tree.md#two-hosts-two-switches).");
+            .note("See [Two hosts, two switches](../setup/spanning-tree.md#two-hosts-two-switches).");
         /// The trunks send each other probes through the physical network. These find a silent switch port or a missing
         /// VLAN sooner than the gateways' claims do, and also between the trunks of one host. Not in mode `mlag`.
         trunk_probes: bool = false => Key::new("trunkProbes", BOOL)
-            .note("See [Continuity checks](../redundancy/trunk-probes.md).");
+            .note("See [Continuity checks](../operate/redundancy.md#continuity-checks).");
         /// In a site without a witness: a gateway takes over the VLANs of another that is silent on management,
         /// underlay and trunk alike. If that gateway is only cut off, both forward.
         failover_without_witness: bool = false => Key::new("failoverWithoutWitness", BOOL)
-            .note("See [Two gateways](../redundancy/failover.md#two-gateways-without-a-witness).");
+            .note("See [Two gateways](../operate/redundancy.md#two-gateways-without-a-witness).");
         /// The administrative state. While it is `down`, frames are dropped as admin_down.
         admin: AdminState = AdminState::Up => Key::new("admin", ADMIN);
         /// Exceptions for reserved destination addresses, which are dropped as `reserved` otherwise.
@@ -280,7 +280,7 @@ site_keys! {
         /// The VIDs that it should forward rather than another trunk. New VLANs start on it, and
         /// `sluice rebalance` moves the others there. A fail-over does not revert by itself.
         preferred: VlanSet = VlanSet::default() => Key::new("preferred", PREFERRED_VIDS)
-            .unset("none").note("See [Preferred trunks](../redundancy/rebalance.md#preferred-trunks).");
+            .unset("none").note("See [Preferred trunks](../operate/redundancy.md#preferred-trunks).");
         /// The VID that untagged frames belong to; without it they are dropped as untagged_on_trunk.
         native: Option<VlanId> = None => Key::optional("native", VID).api(&["nativeVid"])
             .note("`nativeEgress` says how its frames leave.");
@@ -305,14 +305,14 @@ site_keys! {
         /// BPDU guard: a spanning tree frame that arrives blocks the port, or its VLAN on a trunk. Use
         /// it where no bridge should be attached.
         bpdu_guard: bool = false => Key::new("bpduGuard", BOOL)
-            .note("See [Blocked ports](../redundancy/spanning-tree.md#blocked-ports).");
+            .note("See [Blocked ports](../setup/spanning-tree.md#blocked-ports).");
         /// Root guard: the trunk is blocked when a BPDU on it announces a better root than the other
         /// trunks of the gateway bridge receive.
         root_guard: bool = false => Key::new("rootGuard", BOOL);
         /// Loop detection sends probes here. With `false` it sends none until another port's probe
         /// shows a loop.
         loop_probes: bool = true => Key::new("loopProbes", BOOL)
-            .note("See [Loop probes](../redundancy/spanning-tree.md#loop-probes).");
+            .note("See [Loop probes](../setup/spanning-tree.md#loop-probes).");
         /// Each link of the trunk announces the host, the port, the VLANs and the LAG by LLDP.
         lldp: bool = true => Key::new("lldp", BOOL).note("See [LLDP](../setup/trunks.md#lldp).");
         /// Port mirroring: the destination of copies of its frames.
@@ -377,7 +377,7 @@ site_keys! {
         /// The highest bit rate between the VLAN and the bridge, on each host that forwards the VLAN.
         rate_limit: RateLimit = RateLimit::NONE
             => Key::new("rateLimit", RATE_LIMIT).unset("unlimited").nested(RateLimit::keys)
-            .note("See [Rate limits](../setup/rate-limits.md).");
+            .note("See [Rate limits](../setup/port-security.md#rate-limits).");
         /// The source addresses that may enter the bridge from the VLAN, and whether DHCP servers and
         /// IPv6 routers may be there.
         source_guard: Option<SourceGuard> = None
@@ -411,7 +411,7 @@ site_keys! {
         /// The highest bit rate from and to the port.
         rate_limit: RateLimit = RateLimit::NONE
             => Key::new("rateLimit", RATE_LIMIT).unset("unlimited").nested(RateLimit::keys)
-            .note("See [Rate limits](../setup/rate-limits.md).");
+            .note("See [Rate limits](../setup/port-security.md#rate-limits).");
         /// The source addresses that the port may use, and whether a DHCP server or an IPv6 router may
         /// be behind it.
         source_guard: Option<SourceGuard> = None
@@ -423,11 +423,11 @@ site_keys! {
         /// BPDU guard: a spanning tree frame that arrives blocks the port, or its VLAN on a trunk. Use
         /// it where no bridge should be attached.
         bpdu_guard: bool = false => Key::new("bpduGuard", BOOL)
-            .note("See [Blocked ports](../redundancy/spanning-tree.md#blocked-ports).");
+            .note("See [Blocked ports](../setup/spanning-tree.md#blocked-ports).");
         /// Loop detection sends probes here. With `false` it sends none until another port's probe
         /// shows a loop.
         loop_probes: bool = true => Key::new("loopProbes", BOOL)
-            .note("See [Loop probes](../redundancy/spanning-tree.md#loop-probes).");
+            .note("See [Loop probes](../setup/spanning-tree.md#loop-probes).");
         /// Port mirroring: the destination of copies of its frames.
         mirror: Mirror = Mirror::NONE => Group::<Mirror, _>::inline();
     }

@@ -86,7 +86,7 @@ site_keys! {
         /// answers ARP, neighbour discovery and ping there.
         underlay: Vec<UnderlayLink> = Vec::new()
             => Key::new("underlay", UNDERLAY).nested(UnderlayLink::keys)
-            .note("See [The underlay](../setup/underlay.md).");
+            .note("See [The underlay](../setup/tunnels.md#the-underlay).");
         /// Static routes to addresses that are on none of the host's links; the longest prefix wins.
         routes: Vec<Route> = Vec::new() => Key::new("routes", ROUTES).nested(Route::keys);
     }
@@ -328,7 +328,7 @@ site_keys! {
         /// Who tells the zone's hosts of external VTEPs and their MACs, besides `tunnels`: BGP EVPN
         /// through FRR, a `hardware_vtep` database, or a client of the API.
         control_plane: ControlPlane = ControlPlane::None => Key::new("controlPlane", CONTROL_PLANE)
-            .note("See [Controllers](../integrate/controllers.md).");
+            .note("See [Controllers](../integrate/external-vteps.md#controllers).");
         /// The IP version of tunnels between its hosts; auto is IPv4 between two hosts that both have
         /// such a `vtep`, else IPv6.
         family: Option<IpFamily> = None => Key::new("ipVersion", IP_VERSION);
@@ -351,7 +351,7 @@ site_keys! {
         /// the Don't Fragment bit; all adds multicast, broadcast and frames that are not IP; off
         /// neither fragments nor reassembles.
         fragmentation: Fragmentation = Fragmentation::Auto
-            => Key::new("fragmentation", FRAGMENTATION).note("See [MTU](../setup/mtu.md#fragmentation).");
+            => Key::new("fragmentation", FRAGMENTATION).note("See [MTU](../setup/tunnels.md#fragmentation).");
         /// BFD between the hosts of the zone. When a session goes down, nothing is sent to that host
         /// and the MACs learned behind it are flushed.
         bfd: Option<BfdTimers> = Some(BfdTimers::default())

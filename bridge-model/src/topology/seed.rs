@@ -16,7 +16,7 @@ site_keys! {
         /// The IP addresses of the MAC. A bridge with neighborSuppression answers for them without
         /// having to learn them, and no other end host's ARP or ND message replaces them.
         addresses: BTreeSet<IpAddr> = BTreeSet::new() => Key::new("addresses", ADDRESSES)
-            .note("See [Seeding](../setup/suppression.md#seeding).");
+            .note("See [Seeding](../setup/port-security.md#seeding).");
         /// Whether the end host is an IPv6 router. Without it, solicitations for its IPv6 addresses
         /// are flooded until its own advertisement tells.
         router: Option<bool> = None => Key::optional("router", BOOL).unset("learned");

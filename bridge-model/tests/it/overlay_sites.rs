@@ -484,7 +484,7 @@ fn examples(page: impl AsRef<Path>) -> Vec<String> {
 
 #[test]
 fn yaml_examples_in_docs_parse_apart_from_missing_references() {
-    let pages = ["setup", "redundancy", "operate", "integrate", "reference", "develop"]
+    let pages = ["setup", "operate", "integrate", "reference", "develop"]
         .into_iter()
         .flat_map(|folder| std::fs::read_dir(Path::new(ROOT).join("docs").join(folder)).unwrap())
         .map(|entry| entry.unwrap().path())
@@ -501,16 +501,17 @@ fn yaml_examples_in_docs_parse_apart_from_missing_references() {
 
 #[test]
 fn tutorial_examples_merge_into_a_valid_site() {
-    let hosts_trunks_links = |page: &str| {
+    let hosts_trunks_links = |page: &str, steps: usize| {
         let mut built = Topology::default();
-        for step in examples(page) {
+        for step in examples(page).into_iter().take(steps) {
             built = built.merge(&site::parse_over(page, &step, &built).unwrap(), Prune::Keep);
         }
         assert!(built.check().is_ok(), "{page}");
         (built.hosts.len(), built.trunks.len(), built.vlan_links.len())
     };
 
-    assert_eq!(hosts_trunks_links("README.md"), (1, 1, 1));
-    assert_eq!(hosts_trunks_links("docs/first-site.md"), (2, 2, 50));
-    assert_eq!(hosts_trunks_links("docs/setup/tunnels.md"), (2, 1, 1));
+    assert_eq!(hosts_trunks_links("README.md", usize::MAX), (1, 1, 1));
+    assert_eq!(hosts_trunks_links("docs/first-site.md", usize::MAX), (2, 2, 50));
+    // The later examples of this page are alternatives.
+    assert_eq!(hosts_trunks_links("docs/setup/tunnels.md", 1), (2, 1, 1));
 }

@@ -107,7 +107,7 @@ fn commands_quoted_in_docs_and_explanations_parse() {
     let pages = ["README", "docs/README", "docs/concepts", "docs/first-site", "docs/glossary"];
     let read = |page: &str| std::fs::read_to_string(format!("{root}/{page}.md")).unwrap();
     let mut texts = Vec::from(pages.map(read));
-    for folder in ["setup", "redundancy", "operate", "integrate", "reference", "develop"] {
+    for folder in ["setup", "operate", "integrate", "reference", "develop"] {
         for entry in std::fs::read_dir(format!("{root}/docs/{folder}")).unwrap() {
             let path = entry.unwrap().path();
             if path.extension().is_some_and(|extension| extension == "md") {

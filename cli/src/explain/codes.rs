@@ -138,7 +138,7 @@ pub(super) const fn error(reason: ErrorReason) -> Option<(&'static str, &'static
         ),
         ErrorReason::InterfaceNotAllowed => (
             "The interface names a socket, file or device that may not be named through the API.",
-            "Allow it under `allow` in the node file, or define the interface there, and run `sluice interface reload`. docs/operate/interfaces.md lists who may name what.",
+            "Allow it under `allow` in the node file, or define the interface there, and run `sluice interface reload`. docs/setup/vms.md#who-may-name-what lists who may name what.",
         ),
         ErrorReason::NodeFileInvalid => (
             "The node file cannot be read, has mistakes, or looks empty or cut off. Nothing was changed.",

@@ -116,7 +116,7 @@ impl WorkerView {
             other_program = stalls.preempted,
             new_tables = stalls.changed,
             driver = stalls.driver,
-            "the worker did not poll for more than 250 µs (counts are since the start); see docs/operate/troubleshooting.md"
+            "the worker did not poll for more than 250 µs (counts are since the start); see docs/operate/troubleshooting.md#the-host"
         );
     }
 

@@ -77,7 +77,7 @@ pub struct RecordedPages {
 #[derive(Debug, thiserror::Error)]
 #[error(
     "cannot read {path}: {0}; restore the file, or delete it and undo the setup by hand \
-     (docs/setup/host-setup.md lists what it changes)",
+     (docs/setup/install.md#prepare-the-host lists what it changes)",
     path = Record::PATH
 )]
 pub struct RecordError(String);

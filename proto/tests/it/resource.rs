@@ -212,7 +212,6 @@ fn example_sites_in_the_docs_round_trip_through_protobuf() {
     let manual = concat!(
         include_str!("../../../docs/first-site.md"),
         include_str!("../../../docs/setup/tunnels.md"),
-        include_str!("../../../docs/setup/underlay.md"),
     );
     let examples = manual.split("```yaml\n").skip(1);
     let examples = examples.filter_map(|text| text.split_once("\n```"));

@@ -75,7 +75,7 @@ class Site(Pair):
         return {**super().physical(), **links(FIRST_VIDS)}
 
     def admit_operator(self) -> None:
-        """Makes the credentials as docs/operate/web.md says."""
+        """Makes the credentials as docs/operate/monitoring.md#the-web-page says."""
         self.desk = self.lab.namespace("desk")
         self.management.attach("desk", 50, self.desk)
         gateway = self.gateways[GATEWAYS[0]]

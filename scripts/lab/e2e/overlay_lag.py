@@ -15,7 +15,7 @@ from ..netns import PATIENCE, Lab, inside, wait_until
 from ..netns import run as execute
 from ..report import Report
 
-_MANUAL = pathlib.Path(__file__).parents[3] / "docs" / "setup" / "underlay.md"
+_MANUAL = pathlib.Path(__file__).parents[3] / "docs" / "setup" / "tunnels.md"
 [_EXAMPLE] = [block for block in re.findall(r"^```yaml\n(.*?)^```$", _MANUAL.read_text(), re.DOTALL | re.MULTILINE)
               if "lag: bond0" in block]
 _OWN = {4: "192.0.2.1", 6: "2001:db8::1"}

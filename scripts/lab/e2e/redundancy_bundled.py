@@ -1,4 +1,4 @@
-"""From mode `lease` to mode `mlag` while everything runs, by the steps that docs/redundancy/mlag.md names ("From plain trunks
+"""From mode `lease` to mode `mlag` while everything runs, by the steps that docs/setup/trunks.md#lag-and-mlag names ("From plain trunks
 to one aggregation"): two plain trunks into one switch become one LACP bond, a gateway at a time, and no frame is lost or
 doubled for it.
 """

@@ -1,4 +1,4 @@
-"""A gateway that is lost for good is removed, and another one joins in its place: as docs/setup/cluster.md has it, and
+"""A gateway that is lost for good is removed, and another one joins in its place: as docs/operate/recovery.md#members has it, and
 until that one takes over from the first.
 
 Until it has joined two members are left that may vote, and nobody guards leases: so it is again when the witness is

@@ -37,7 +37,8 @@ impl Bound {
     /// The limit in milliseconds, on the default timers.
     pub(crate) fn ms(self) -> u64 {
         static LIMITS: LazyLock<[u64; ROWS.len()]> = LazyLock::new(|| {
-            let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/failover.md");
+            let page =
+                concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/failover-cases.md");
             let page = std::fs::read_to_string(page).unwrap();
             ROWS.map(|row| {
                 let rest = page.lines().find_map(|line| line.strip_prefix(&format!("| {row} | ")));

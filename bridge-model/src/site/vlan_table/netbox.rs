@@ -107,7 +107,7 @@ fn vlans(pages: &[Node]) -> Result<Vec<&Node>, InvalidTable> {
         let what = if pages.len() == 1 { "one page" } else { "some pages" };
         return Err(InvalidTable(format!(
             "it is {what} of a longer list, with only {} of its VLANs: fetch them all, as \
-             docs/operate/vlans.md shows",
+             docs/operate/changes.md#from-netbox shows",
             vlans.len()
         )));
     }

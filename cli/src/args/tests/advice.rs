@@ -95,6 +95,15 @@ fn examples_in_help_parse() {
     }
 }
 
+/// The anchor of each heading of a page.
+fn anchors(page: &str) -> impl Iterator<Item = String> {
+    let headings = page.lines().filter_map(|line| line.strip_prefix('#')?.split_once(' '));
+    headings.map(|(_, heading)| {
+        let words = heading.replace(|c: char| !c.is_alphanumeric() && !" -_".contains(c), "");
+        words.to_lowercase().replace(' ', "-")
+    })
+}
+
 #[test]
 fn pages_and_sections_in_messages_exist() {
     let mut seen = 0;
@@ -105,6 +114,11 @@ fn pages_and_sections_in_messages_exist() {
             seen += 1;
             let page = fs::read_to_string(format!("{ROOT}/{path}.md"));
             let page = page.unwrap_or_else(|error| panic!("{file}: {path}.md: {error}"));
+            // As in: see docs/operate/recovery.md#clocks.
+            if let Some(rest) = text[at..].strip_prefix(&format!("{path}.md#")) {
+                let anchor = rest.split(|c: char| !c.is_alphanumeric() && c != '-').next().unwrap();
+                assert!(anchors(&page).any(|it| it == anchor), "{file}: {path}.md#{anchor}");
+            }
             // As in: see "A lost majority" in docs/operate/recovery.md.
             let before = text[..at].strip_suffix("\\\" in ");
             if let Some((_, section)) = before.and_then(|before| before.rsplit_once('"')) {

@@ -55,17 +55,17 @@ const PRIVATE: &[[&str; 3]] = &[
     ["documents that are parsed", "cluster/src/api/config/mod.rs", "PARSERS"],
     ["a snapshot or a message", "cluster/src/intake/footprint.rs", "DECODED_STATE_BYTES"],
     [
-        "requests for [other hosts](../operate/other-hosts.md) at once",
+        "requests for [other hosts](../operate/monitoring.md#other-hosts) at once",
         "cluster/src/api/relay.rs",
         "MAX_RELAYED_CALLS_PER_MEMBER",
     ],
     [
-        "requests for [other hosts](../operate/other-hosts.md) at once",
+        "requests for [other hosts](../operate/monitoring.md#other-hosts) at once",
         "cluster/src/api/relay.rs",
         "MAX_RELAYED_CALLS",
     ],
     [
-        "requests for [other hosts](../operate/other-hosts.md) at once",
+        "requests for [other hosts](../operate/monitoring.md#other-hosts) at once",
         "cluster/src/api/relay/local.rs",
         "MAX_SERVED_CALLS",
     ],

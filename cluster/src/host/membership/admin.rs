@@ -170,7 +170,7 @@ async fn mint(shared: &Shared, author: Author, token: Token) -> Result<(), Failu
         }
         let message = format!(
             "the token would expire at {}, and the cluster's log has already passed that time: a clock is or \
-             was wrong. See `sluice cluster status` and docs/operate/clocks.md, or give a longer --lifetime",
+             was wrong. See `sluice cluster status` and docs/operate/recovery.md#clocks, or give a longer --lifetime",
             cluster_security::format_time(expires)
         );
         Failure { message, ..failure }

@@ -165,7 +165,7 @@ fn every_alert_is_in_the_manual_and_has_a_test() {
     let alerts = names(read("packaging/monitoring/alerts.yml"), "alert: Sluice");
 
     assert!(alerts.contains("VlanNotLinked"));
-    assert_eq!(alerts, names(read("docs/operate/monitoring.md"), "| `Sluice"));
+    assert_eq!(alerts, names(read("docs/reference/output.md"), "| `Sluice"));
     assert_eq!(alerts, names(read("packaging/monitoring/alerts.test.yml"), "alertname=\"Sluice"));
 }
 

@@ -142,7 +142,7 @@ fn takeover_appears_as_a_move_in_the_history_of_affected_macs() {
 
 #[test]
 fn events_doc_page_lists_every_event_type() {
-    let page = include_str!("../../../../docs/operate/events.md");
+    let page = include_str!("../../../../docs/reference/output.md");
     for what in EventType::ALL {
         let start = format!("| `{}` |", what.kind().name());
         let mut rows = page.lines().filter(|line| line.starts_with(&start));
