@@ -120,7 +120,7 @@ conditions! {
         details: "\"A reverted disk\" in docs/operate/recovery.md has the steps. The condition also clears if a leader with the same log returns.";
     CertificateExpired = "CERTIFICATE_EXPIRED", Error,
         meaning: "A certificate or CA that this host or a controller uses has expired.",
-        effect: "New connections that depend on it fail: those of remote clients, of joining hosts, and with members before release 0.3.0.",
+        effect: "New connections that depend on it fail: those of remote clients and of joining hosts.",
         remedy: "Renew or replace the certificate that the message names. `sluice cluster credentials` lists them all.",
         details: "If the date is not in the past, check the clock of this host. See docs/operate/security.md.";
     ForwarderConflict = "FORWARDER_CONFLICT", Error,
