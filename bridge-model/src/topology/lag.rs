@@ -99,6 +99,12 @@ impl Topology {
         }
     }
 
+    /// Whether a trunk goes down when LACPDUs cease.
+    pub fn needs_lacp_partner(&self, trunk: &TrunkPort) -> bool {
+        self.lag_of_trunk(trunk)
+            .is_some_and(|lag| lag.lacp.mode != Mode::Static && !lag.lacp.fallback)
+    }
+
     /// The trunk that a LAG carries.
     pub fn trunk_on_lag(&self, lag: &Name) -> Option<&TrunkPort> {
         let mut trunks = self.trunks.values();

@@ -14,11 +14,21 @@ use crate::state::conditions::{Condition, Reason};
 pub(super) fn unmonitored(site: &SiteView, list: &mut Vec<Condition>) {
     for (name, trunks) in unmonitored_trunks(&site.topology, &site.view.host) {
         let object = format!("gatewayBridges/{name}");
-        let message = format!(
-            "a switch port that keeps its link up and passes nothing would go unnoticed on trunk {}",
-            abridge(trunks, 3)
-        );
-        let remedy = format!("Turn on trunk probes: `sluice set {object} trunkProbes=true`.");
+        let has_pseudowire =
+            site.topology.gateway_bridges.get(name).is_some_and(|it| it.pseudowire);
+        let (fault, remedy) = if has_pseudowire {
+            (
+                "the pseudowire has no LACP, so a broken fibre towards the switch",
+                "Put the trunk on a LAG with LACP and without `fallback`. One link is enough."
+                    .to_owned(),
+            )
+        } else {
+            (
+                "a switch port that keeps its link up and passes nothing",
+                format!("Turn on trunk probes: `sluice set {object} trunkProbes=true`."),
+            )
+        };
+        let message = format!("{fault} would go unnoticed on trunk {}", abridge(trunks, 3));
         let condition = Condition::new(Reason::TrunkUnmonitored, object, message);
         list.push(Condition { remedy: Some(remedy), ..condition });
     }

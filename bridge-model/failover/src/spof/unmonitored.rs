@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use bridge_model::lacp::Mode;
 use bridge_model::topology::{RedundancyMode, Topology, TrunkPort, VlanSet};
 use bridge_model::types::Name;
 
@@ -20,9 +19,10 @@ pub fn unmonitored_trunks<'a>(
     let (index, mut found) = (site.index(), BTreeMap::<_, Vec<_>>::new());
     for trunk in site.trunks.values().filter(is_in_use).filter(|trunk| is_here(trunk)) {
         let Some(gateway) = site.gateway_bridges.get(&trunk.gateway_bridge) else { continue };
-        if is_checked(site, gateway, &trunk.name)
+        // The tree blocks one end of a pseudowire, so no continuity check reaches the other.
+        if !gateway.pseudowire && is_checked(site, gateway, &trunk.name)
             || !gateway.admin.is_up()
-            || needs_lacp_partner(site, trunk)
+            || site.needs_lacp_partner(trunk)
         {
             continue;
         }
@@ -43,11 +43,6 @@ pub fn unmonitored_trunks<'a>(
     found
 }
 
-/// Whether the trunk goes down when LACPDUs cease.
-fn needs_lacp_partner(site: &Topology, trunk: &TrunkPort) -> bool {
-    site.lag_of_trunk(trunk).is_some_and(|lag| lag.lacp.mode != Mode::Static && !lag.lacp.fallback)
-}
-
 fn linked_vids(site: &Topology, trunk: &TrunkPort) -> VlanSet {
     site.linked_vids(&trunk.gateway_bridge).intersection(&site.carried_vids(trunk))
 }
@@ -63,6 +58,7 @@ mod tests {
         let (plain, on_lag) = ("host: gw-a, interface: p0", "lag: bond");
         let (there, here) = ("host: gw-b, interface: p0", "host: gw-a, interface: p2");
         let (lease, tree) = ("mode: lease", "mode: stp-transparent");
+        let pseudowire = "mode: stp-transparent, transit: true, pseudowire: true";
         // The keys of the gateway bridge, the LAG and both trunks, and the trunks that gw-a reports.
         let cases = [
             (lease, "", plain, there, ""),
@@ -77,10 +73,13 @@ mod tests {
             (lease, "", plain, "host: gw-a, interface: p2, admin: down", ""),
             (tree, "", plain, there, ""),
             (tree, "", plain, here, ""),
+            (pseudowire, "", plain, there, "t1"),
+            (pseudowire, "", on_lag, there, ""),
         ];
         for (gateway, lag, first, second, expected) in cases {
             let text = format!(
-                "hosts: [{{name: gw-a}}, {{name: gw-b}}]
+                "hosts: [{{name: gw-a, vtep: 192.0.2.1}}, {{name: gw-b, vtep: 192.0.2.2}}]
+tunnelZones: [{{name: dc, kind: vxlan, hosts: [gw-a, gw-b]}}]
 bridges: [{{name: web}}]
 gatewayBridges: [{{name: gw, {gateway}}}]
 lags: [{{name: bond, members: [{{host: gw-a, interface: p1}}]{lag}}}]

@@ -33,13 +33,17 @@ pub(super) enum Check {
     ZonePort(Name),
     Tunnel(Name),
     NativeEgress(Name),
+    PseudowireLacp(Name),
     LagFallback(Name),
     Seeds(Name),
 }
 
 impl Check {
     pub(super) const fn is_hint(&self) -> bool {
-        matches!(self, Self::NativeEgress(_) | Self::LagFallback(_) | Self::Seeds(_))
+        matches!(
+            self,
+            Self::NativeEgress(_) | Self::PseudowireLacp(_) | Self::LagFallback(_) | Self::Seeds(_)
+        )
     }
 
     /// All checks that apply to the object of this kind and name.
@@ -55,6 +59,7 @@ impl Check {
                 Self::NativeService,
                 Self::TrunkMacs,
                 Self::NativeEgress,
+                Self::PseudowireLacp,
             ],
             Kind::AccessPort => &[Self::PortBinding, Self::PortMacs],
             Kind::TunnelZone => &[Self::Zone, Self::ZonePort],
@@ -81,7 +86,8 @@ impl Check {
             | Self::TrunkAllowed(name)
             | Self::NativeService(name)
             | Self::TrunkMacs(name)
-            | Self::NativeEgress(name) => (Kind::Trunk, name),
+            | Self::NativeEgress(name)
+            | Self::PseudowireLacp(name) => (Kind::Trunk, name),
             Self::PortBinding(name) | Self::PortMacs(name) => (Kind::AccessPort, name),
             Self::Zone(name) | Self::ZonePort(name) => (Kind::TunnelZone, name),
             Self::Tunnel(name) => (Kind::Tunnel, name),
@@ -173,6 +179,7 @@ impl Rules<'_> {
                     _ => None,
                 }
             }
+            Check::PseudowireLacp(name) => self.pseudowire_lacp(site.trunks.get(name)?),
             Check::LagFallback(name) => {
                 let lacp = site.lags.get(name)?.lacp;
                 (lacp.mode == Mode::Static && lacp.fallback).then_some(Problem::FallbackWithoutLacp)
@@ -255,6 +262,12 @@ impl Rules<'_> {
         let key = LinkKey { gateway_bridge: trunk.gateway_bridge.clone(), vid, inner_vid: None };
         let bridge = self.site.bridges.get(&self.site.vlan_links.get(&key)?.bridge)?;
         bridge.dot1q_tunnel.then(|| Problem::NativeServiceVlan { vid, bridge: bridge.name.clone() })
+    }
+
+    fn pseudowire_lacp(&self, trunk: &TrunkPort) -> Option<Problem> {
+        let gateway = self.site.gateway_bridges.get(&trunk.gateway_bridge)?;
+        (gateway.pseudowire && trunk.attachment.is_some() && !self.site.needs_lacp_partner(trunk))
+            .then_some(Problem::PseudowireWithoutLacp)
     }
 }
 

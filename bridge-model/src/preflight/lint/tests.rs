@@ -244,6 +244,25 @@ fn ineffective_keys_get_one_hint_per_object() {
 }
 
 #[test]
+fn pseudowire_trunk_has_a_hint_unless_it_needs_an_lacp_partner() {
+    for (lag, expected) in
+        [("", "east"), (", lacp: static", "east west"), (", fallback: true", "east west")]
+    {
+        let site = format!(
+            "hosts: [{{name: a, vtep: 192.0.2.1}}, {{name: b, vtep: 192.0.2.2}}]
+tunnelZones: [{{name: dc, kind: vxlan, hosts: [a, b]}}]
+gatewayBridges: [{{name: gw, mode: stp-transparent, transit: true, pseudowire: true}}]
+lags: [{{name: bond, members: [{{host: a, interface: p0}}]{lag}}}]
+trunks: [{{name: west, gatewayBridge: gw, lag: bond}}, {{name: east, gatewayBridge: gw, host: b, interface: p0}}]"
+        );
+        let found = hints(&parse("site", &site).unwrap());
+        assert!(found.iter().all(|hint| hint.problem == Problem::PseudowireWithoutLacp));
+        let trunks: Vec<&str> = found.iter().map(|hint| &*hint.object.id).collect();
+        assert_eq!(trunks.join(" "), expected);
+    }
+}
+
+#[test]
 fn dead_ends_share_one_line() {
     let site = "gatewayBridges: [{name: gw}]\nvlans: [{vid: 1-7}]";
     let lines = Lint::of(&parse("site", site).unwrap()).warnings.fold(&Findings::default(), []);

@@ -37,6 +37,8 @@ pub enum Problem {
     EgressWithoutNative,
     #[error("`fallback` has no effect on a static LAG, which uses every link that has carrier")]
     FallbackWithoutLacp,
+    #[error("it has a pseudowire and no LACP, so one broken fibre can stop all VLANs unnoticed")]
+    PseudowireWithoutLacp,
     #[error("ARP and ND suppression is off, so the addresses of its static MACs have no effect")]
     SeedsWithoutSuppression,
     #[error(
@@ -110,6 +112,7 @@ impl Problem {
             Self::NothingAllowed => "allow no VLAN",
             Self::NativeLeavesTagged(_) => "send their native VLAN tagged",
             Self::EgressWithoutNative => "have `nativeEgress` without `native`",
+            Self::PseudowireWithoutLacp => "have a pseudowire and no LACP",
             Self::FallbackWithoutLacp => "are static and have `fallback`",
             Self::SeedsWithoutSuppression => "have seeded addresses while suppression is off",
             Self::NativeServiceVlan { .. } => "have a `dot1qTunnel` bridge in their native VLAN",
@@ -173,6 +176,9 @@ impl Warning {
             }
             Problem::NativeServiceVlan { .. } => {
                 "link the bridge to a VLAN that is native on no trunk and no switch"
+            }
+            Problem::PseudowireWithoutLacp => {
+                "put the trunk on a LAG with LACP and without `fallback`; one link is enough"
             }
             Problem::EgressWithoutNative => "set `native`, or remove `nativeEgress`",
             Problem::VidNotAllowed { .. } => {
