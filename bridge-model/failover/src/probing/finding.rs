@@ -1,7 +1,8 @@
-//! Which end of a broken path is at fault.
+//! Finds the faulty end of a broken path, and damps findings that keep changing ends.
 
 use std::time::Duration;
 
+use super::hold_down::DOUBLINGS;
 use super::{Direction, Evidence, Fault, Hearing};
 use crate::timing::Timing;
 
@@ -25,6 +26,17 @@ pub(super) enum Finding {
 }
 
 impl Finding {
+    const fn is_here(self) -> bool {
+        matches!(self, Self::Here(_))
+    }
+
+    const fn fault(self) -> Option<Fault> {
+        match self {
+            Self::Here(fault) | Self::There(fault) => Some(fault),
+            _ => None,
+        }
+    }
+
     /// Combines the observations of both trunks into a finding; `None` while either is unsure. The peer reaches the
     /// same finding with the two ends swapped.
     pub(super) fn of(here: Evidence, there: Evidence) -> Option<Self> {
@@ -51,13 +63,14 @@ impl Finding {
     }
 }
 
-/// Recognises a loss that follows the forwarder, as when its floods exceed the switch's storm control. One end then
-/// seems mute, and the other as soon as it has taken over.
+/// Recognises a loss that follows the forwarder: one end seems at fault, and the other soon after it has taken over.
 #[derive(Debug, Default)]
 pub(super) struct Damping {
-    /// The last finding of a mute end, and when it began.
-    mute: Option<(Finding, Duration)>,
-    /// When the loss followed the forwarder, and when it was last seen.
+    /// The last finding that blamed an end, and when it began to count.
+    blame: Option<(Finding, Duration)>,
+    /// How often in a row the blame has soon changed ends.
+    turns: u32,
+    /// Until when no end is blamed at most, and when the loss was last seen.
     throttled: Option<(Duration, Duration)>,
 }
 
@@ -71,22 +84,31 @@ impl Damping {
         detection: Duration,
         [before, finding]: [Finding; 2],
     ) -> Finding {
-        // A port may really have turned mute just then, so the benefit of the doubt ends.
-        self.throttled.take_if(|(since, seen)| {
-            now >= *since + Timing::PROBE_RECORD || now >= *seen + timing.probe_evidence()
-        });
-        if !matches!(finding, Finding::Here(Fault::Mute) | Finding::There(Fault::Mute)) {
-            return finding;
-        }
+        // A port may really have failed just then, so the benefit of the doubt ends.
+        self.throttled
+            .take_if(|(until, seen)| now >= (*until).min(*seen + timing.probe_evidence()));
+        let (Finding::Here(fault) | Finding::There(fault)) = finding else { return finding };
         if finding != before
             && self.throttled.is_none()
-            && let Some((last, began)) = self.mute.replace((finding, now))
-            && last != finding
-            && now < began + detection + timing.probe_hold_down()
+            && let Some((last, began)) = self.blame.replace((finding, now))
+            && last.is_here() != finding.is_here()
         {
-            self.throttled = Some((now, now));
+            let is_same_loss = last.fault() == Some(fault) && now < began + timing.probe_evidence();
+            self.turns = if is_same_loss { self.turns + 1 } else { 0 };
+            // Storm control makes each forwarder mute at once. Any other first turn is more likely a second fault.
+            let is_storm =
+                fault == Fault::Mute && now < began + detection + timing.probe_hold_down();
+            let pause = match self.turns {
+                1.. if is_storm => Some(Timing::PROBE_RECORD),
+                0 | 1 => None,
+                turns => Some(timing.probe_evidence() * (1 << (turns - 2).min(DOUBLINGS))),
+            };
+            self.throttled = pause.map(|pause| (now + pause, now));
         }
-        let Some((_, seen)) = &mut self.throttled else { return finding };
+        let is_same_fault = self.blame.is_some_and(|(last, _)| last.fault() == Some(fault));
+        let Some((_, seen)) = self.throttled.as_mut().filter(|_| is_same_fault) else {
+            return finding;
+        };
         *seen = now;
         Finding::Throttled
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::timing::Timing;
 
 /// Maximum number of times that the hold-down doubles with repeated withdrawals.
-const DOUBLINGS: u32 = 5;
+pub(super) const DOUBLINGS: u32 = 5;
 
 /// Lengthens the hold-downs of an endpoint that fails again and again.
 #[derive(Debug, Default)]

@@ -80,3 +80,21 @@ fn r8_mute_port_is_withdrawn_although_the_other_was_just_before() {
         bench.ports[at].fault = None;
     }
 }
+
+#[test]
+fn r8_any_loss_that_keeps_following_the_forwarder_moves_the_vlans_ever_more_rarely() {
+    for fault in [Fault::Mute, Fault::Deaf, Fault::Dead] {
+        let (mut bench, mut forwarder, mut moves, mut moved_at) = (busy(&[0, 1], 2), 0, 0, 0);
+        for round in 0..120 * SECOND {
+            if round > moved_at + 4 * SECOND {
+                bench.ports[forwarder].fault = Some(fault);
+            }
+            if bench.ports[forwarder].fault.is_some() && bench.is_withdrawn(forwarder) {
+                bench.ports[forwarder].fault = None;
+                (forwarder, moves, moved_at) = (1 - forwarder, moves + 1, round);
+            }
+            bench.run(1);
+        }
+        assert_eq!(moves, 5, "{fault:?}: two at once, then after 10, 20 and 40 s");
+    }
+}
