@@ -26,6 +26,7 @@ pub fn wire(frame: &[u8]) {
     let _ = lldp::Neighbor::parse(frame, &header);
     let _ = wire::probe::body(frame, &header);
     let _ = bpdu::Bpdu::parse(frame, &header);
+    bpdu::signal_topology_change(&mut frame.to_vec());
     assert!(
         Probe::open(frame, &header, &ClusterKey::new([1; 32])).is_err(),
         "nobody can guess a seal"

@@ -55,6 +55,11 @@ impl AtomicLag {
         (lag_member != NO_MEMBER).then_some(InterfaceId(lag_member))
     }
 
+    /// Whether any member distributes.
+    pub fn is_up(&self) -> bool {
+        self.select_member(0).is_some()
+    }
+
     /// Installs a distribution table. Takes effect with the next frame.
     pub fn distribute(&self, distribution: &Distribution) {
         for (bucket, lag_member) in self.buckets.iter().zip(distribution.buckets()) {

@@ -21,8 +21,9 @@ use crate::live::Lease;
 use crate::mac::Scalar;
 use crate::pipeline::{
     Admission, Carried, Control, Destination, Parsed, Received, RxMeta, Source, Tunnelled, admit,
-    admit_inner, begins_packet, check_gate, check_source, destination, lookup_request, reassembled,
-    receive, redirect_target, siblings, strip_outer_headers, tunnel_fragment, tunnel_to_df,
+    admit_inner, begins_packet, check_gate, check_source, destination, gated_action,
+    lookup_request, reassembled, receive, redirect_target, siblings, strip_outer_headers,
+    tunnel_fragment, tunnel_to_df,
 };
 
 pub use crate::image::Violation;
@@ -47,7 +48,10 @@ pub fn trace_frame(image: &Image, interface: InterfaceId, frames: &[&[u8]], now:
     let mut tracer = Tracer { image, interface: ingress, lease, now, port, steps: Vec::new() };
     let verdict = match admission {
         Admission::Drop { reason, .. } => Err(reason),
-        Admission::Control(control) => tracer.reserved(control, frame),
+        Admission::Control(control) => {
+            let action = gated_action(image, interface, control.action, now);
+            tracer.reserved(Control { action, ..control }, frame)
+        }
         Admission::Forward(parsed) => tracer.forward(&parsed, frame),
         Admission::Underlay { link, rx_meta } => {
             let link = image.underlay.link(link).ok_or(DropReason::VlanUnknown);

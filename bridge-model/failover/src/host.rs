@@ -6,7 +6,7 @@ use std::time::Duration;
 use bridge_model::catalog::reason::DropReason;
 use bridge_model::compile::{HostView, Link};
 use bridge_model::topology::{Binding, Topology, TrunkPort, VlanSet};
-use bridge_model::types::Name;
+use bridge_model::types::{InterfaceId, Name};
 
 /// The inputs from which a host's tables are compiled.
 #[derive(Clone, Copy, Debug)]
@@ -47,4 +47,13 @@ pub(crate) fn is_connected(Host { topology, view }: Host<'_>, trunk: &TrunkPort)
         && topology.links_of_trunk(trunk).iter().any(has_carrier)
         && topology.lag_of_trunk(trunk).is_none_or(|lag| view.lags_up.contains(&lag.name))
         && blocked != Some(DropReason::GuardShut)
+}
+
+/// The interface of a trunk on this host, or the members of its LAG.
+pub(crate) fn interfaces_of(
+    Host { topology, view }: Host<'_>,
+    trunk: &TrunkPort,
+) -> Vec<InterfaceId> {
+    let here = topology.links_of_trunk(trunk).iter().filter(|link| link.host == view.host);
+    here.filter_map(|link| view.interface_id(&link.interface)).collect()
 }

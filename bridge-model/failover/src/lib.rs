@@ -16,7 +16,7 @@
 //! * [`gateway::Gateway`] decides what this host forwards, until when, and what it announces. Its [`claims`]
 //!   cover what leases cannot.
 //!
-//! [`probing::Prober`] finds trunks that have carrier and pass nothing, [`switchover::Relay`] handles single frames
+//! [`trunks::Trunks`] finds trunks that pass nothing and runs transit, [`switchover::Relay`] handles single frames
 //! during a switchover, [`spof`] finds what would prevent a fail-over, [`coverage`] gives each VLAN its verdict,
 //! [`readiness`] says whether frames pass on a VLAN link, [`rebalance`] spreads the VLANs on request,
 //! and [`Timing`] holds the timers.
@@ -39,9 +39,11 @@ pub mod probing;
 pub mod readiness;
 pub mod rebalance;
 pub mod spof;
+mod switch_port;
 pub mod switchover;
 mod timing;
 pub mod transit;
+pub mod trunks;
 mod vids;
 
 pub use host::{Faults, Host, HostFault, trunk_hosts};

@@ -364,6 +364,15 @@ conditions! {
         effect: "Each gateway uses only its own trunk. If the switches have no other path to each other, a VLAN reaches the servers of one switch only.",
         remedy: "Repair what the message names. After a start or a repair, wait for spanning tree.",
         details: "Both switch ports must run spanning tree. See docs/setup/spanning-tree.md.";
+    SwitchPortBlocked = "SWITCH_PORT_BLOCKED", Warning,
+        meaning: "The switch port of a trunk has discarded frames for longer than spanning tree needs to open it. Bridge assurance and loop guard do that to a port that gets no BPDUs, and Sluice sends none of its own.",
+        effect: "The trunk passes nothing in the VLANs of that tree. They are down unless another trunk works.",
+        remedy: "Turn bridge assurance and loop guard off on the switch port: see docs/setup/trunks.md#switch-ports. If they are off, look for root guard or a broken fibre.",
+        details: "Sluice reads this from the port's BPDUs. Those of 802.1D do not tell a port's state.";
+    TreeConverging = "TREE_CONVERGING", Warning,
+        meaning: "The BPDUs on a trunk show that spanning tree is about to open a port that these VLANs may need.",
+        effect: "Some or all end hosts of these VLANs may be cut off meanwhile.",
+        remedy: "Wait: this takes two forward delays at most, by default 30 s. If it keeps returning, look for a link that flaps between the switches.";
     TrunkProbesLost = "TRUNK_PROBES_LOST", Warning,
         meaning: "Probes or claims between two trunks of a gateway bridge are lost, and the evidence does not show which trunk is at fault.",
         effect: "No VLAN is moved. The VLANs of either trunk may be cut off from all or part of the physical network.",
@@ -469,9 +478,9 @@ conditions! {
         remedy: "Bring back the host, trunk or arbiter that is missing. For a second heartbeat path, put the gateways into one tunnel zone. If a gateway has just started, wait a few seconds.",
         details: "The message names the VLANs and the failure. A host that is drained or silent, or whose trunks do not pass the VLAN, does not count as a second path. The condition is not raised in a cluster with only one gateway.";
     TrunkUnmonitored = "TRUNK_UNMONITORED", Info,
-        meaning: "Trunks that could replace each other are checked only for carrier: a host has several, and they have neither trunk probes nor LACP.",
+        meaning: "Trunks that could replace each other are checked only for carrier: a host has several with neither trunk probes nor LACP, or a pseudowire has no LACP.",
         effect: "None yet. If a switch port keeps its link up and passes nothing, the VLANs of its trunk stop without a fail-over or an alarm.",
-        remedy: "Set `trunkProbes: true` on the gateway bridge. A LAG with LACP and without `fallback` also detects a silent link.",
+        remedy: "Put the trunk on a LAG with LACP and without `fallback`. Without a pseudowire, `trunkProbes: true` on the gateway bridge also detects a silent link.",
         details: "A static LAG has no LACP, and one with `fallback` goes on without it. In mode `stp-transparent`, spanning tree covers a host that has two trunks. See docs/operate/redundancy.md#continuity-checks.";
     Drained = "DRAINED", Info,
         meaning: "An operator has drained a host, so it forwards no VLANs.",

@@ -22,6 +22,8 @@ const SNAP_LEN: usize = 8;
 const TOPOLOGY_CHANGE: u8 = 0x01;
 /// The port role in the flags of RSTP and MSTP; both bits are set for a designated port.
 const DESIGNATED: u8 = 0x0c;
+const LEARNING: u8 = 0x10;
+const FORWARDING: u8 = 0x20;
 const CONFIG_LEN: usize = 35;
 const MST_FIXED_LEN: usize = 102;
 const MST_RECORD_LEN: usize = 16;
@@ -43,9 +45,16 @@ pub enum Version {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct BridgeIdentifier(pub u64);
 
+impl BridgeIdentifier {
+    /// The bridge's address, without its priority.
+    pub fn address(self) -> MacAddr {
+        MacAddr::from_u64(self.0 & 0xffff_ffff_ffff)
+    }
+}
+
 impl fmt::Display for BridgeIdentifier {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}", self.0 >> 48, MacAddr::from_u64(self.0 & 0xffff_ffff_ffff))
+        write!(f, "{}.{}", self.0 >> 48, self.address())
     }
 }
 
@@ -56,14 +65,57 @@ pub struct TreeVector {
     pub root: BridgeIdentifier,
     /// The sender's path cost to the root.
     pub root_path_cost: u32,
-    /// The sending bridge.
+    /// The sending bridge. An MST region poses as one bridge, its regional root.
     pub bridge: BridgeIdentifier,
+    /// The path cost and the sending bridge inside an MST region. In other versions, 0 and `bridge`.
+    pub internal: (u32, BridgeIdentifier),
     /// The sender's port ID.
     pub port: u16,
-    /// The sender takes its port for the designated one of the link.
-    pub is_designated: bool,
+    pub flags: PortFlags,
     pub hello_time: Duration,
     pub forward_delay: Duration,
+}
+
+impl TreeVector {
+    /// Whether the sender takes its port for the designated one of the link, in the common tree.
+    pub const fn is_designated(&self) -> bool {
+        self.flags.designated & 1 != 0
+    }
+
+    /// Whether this port wins the designated role against `other` (IEEE 802.1Q, 13.10).
+    pub fn is_superior_to(&self, other: &Self) -> bool {
+        let priority = |it: &Self| (it.root, it.root_path_cost, it.bridge, it.internal, it.port);
+        priority(self) < priority(other)
+    }
+}
+
+/// The role and state of the sending port. Bit 0 is for the common tree, and each MST record has the next.
+///
+/// A configuration BPDU of 802.1D comes from a designated port, and does not tell its state.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PortFlags {
+    /// The trees that the BPDU speaks of.
+    pub trees: u128,
+    pub designated: u128,
+    /// The port says that it learns, as it also does while it forwards.
+    pub learning: u128,
+    /// The port says that it does not forward.
+    pub closed: u128,
+}
+
+impl PortFlags {
+    const CLASSIC: Self = Self { trees: 1, designated: 1, learning: 0, closed: 0 };
+
+    fn of(octets: impl Iterator<Item = u8>) -> Self {
+        let mut all = Self::default();
+        for (bit, flags) in (0..u128::BITS).zip(octets) {
+            all.trees |= 1 << bit;
+            all.designated |= u128::from(flags & DESIGNATED == DESIGNATED) << bit;
+            all.learning |= u128::from(flags & LEARNING != 0) << bit;
+            all.closed |= u128::from(flags & FORWARDING == 0) << bit;
+        }
+        all
+    }
 }
 
 /// A spanning tree message.
@@ -167,23 +219,49 @@ impl Bpdu {
         let identifier = |offset| array(message, offset).map(u64::from_be_bytes);
         let time =
             |offset| u16_at(message, offset).map(|raw| Duration::from_secs(raw.into()) / 256);
-        let tree = TreeVector {
-            root: BridgeIdentifier(identifier(5).ok_or(truncated)?),
-            root_path_cost: u32_at(message, 13).ok_or(truncated)?,
-            bridge: BridgeIdentifier(identifier(17).ok_or(truncated)?),
-            port: u16_at(message, 25).ok_or(truncated)?,
-            is_designated: kind == 0x00 || flags & DESIGNATED == DESIGNATED,
-            hello_time: time(31).ok_or(truncated)?,
-            forward_delay: time(33).ok_or(truncated)?,
-        };
         let version = match (version, kind) {
             (_, 0x00) => Version::Stp,
             (0..=2, _) => Version::Rstp,
             _ => Version::Mstp,
         };
-        let in_instance = version == Version::Mstp && instance_changes(message);
-        let topology_change = flags & TOPOLOGY_CHANGE != 0 || in_instance;
+        let mst = if version == Version::Mstp { message } else { &[] };
+        let all_flags = || std::iter::once(flags).chain(instance_flags(mst));
+        let bridge = BridgeIdentifier(identifier(17).ok_or(truncated)?);
+        let tree = TreeVector {
+            root: BridgeIdentifier(identifier(5).ok_or(truncated)?),
+            root_path_cost: u32_at(message, 13).ok_or(truncated)?,
+            bridge,
+            internal: u32_at(mst, 89)
+                .zip(identifier(93).map(BridgeIdentifier))
+                .unwrap_or((0, bridge)),
+            port: u16_at(message, 25).ok_or(truncated)?,
+            flags: if version == Version::Stp {
+                PortFlags::CLASSIC
+            } else {
+                PortFlags::of(all_flags())
+            },
+            hello_time: time(31).ok_or(truncated)?,
+            forward_delay: time(33).ok_or(truncated)?,
+        };
+        let topology_change = all_flags().any(|flags| flags & TOPOLOGY_CHANGE != 0);
         Ok(Self { version, per_vlan: None, topology_change, tree: Some(tree) })
+    }
+}
+
+/// Sets the topology change flag of each tree in a rapid BPDU. Any other frame stays as it is.
+pub fn signal_topology_change(frame: &mut [u8]) {
+    let Ok(header) = Header::parse(frame) else { return };
+    let Ok(Bpdu { version: Version::Rstp | Version::Mstp, per_vlan, tree: Some(tree), .. }) =
+        Bpdu::parse(frame, &header)
+    else {
+        return;
+    };
+    let start = header.payload_offset() + if per_vlan.is_some() { SNAP_LEN } else { LLC.len() };
+    let offsets = std::iter::once(4).chain((MST_FIXED_LEN..).step_by(MST_RECORD_LEN));
+    for (offset, _) in offsets.zip(0..tree.flags.trees.count_ones()) {
+        if let Some(flags) = frame.get_mut(start + offset) {
+            *flags |= TOPOLOGY_CHANGE;
+        }
     }
 }
 
@@ -191,8 +269,8 @@ fn tagged(header: &Header) -> Option<VlanId> {
     header.outer_vid_raw().and_then(|raw| VlanId::new(raw).ok())
 }
 
-/// Whether any per-instance record of an MST message has its topology change flag set.
-fn instance_changes(message: &[u8]) -> bool {
+/// The flags of each per-instance record of an MST message.
+fn instance_flags(message: &[u8]) -> impl Iterator<Item = u8> {
     // The version 3 length covers the MST configuration onwards: 64 bytes plus the records.
     let length = u16_at(message, 36).map_or(0, usize::from);
     let records = length.saturating_sub(MST_FIXED_LEN - 38);
@@ -201,7 +279,7 @@ fn instance_changes(message: &[u8]) -> bool {
         .get(MST_FIXED_LEN..end)
         .unwrap_or_default()
         .chunks_exact(MST_RECORD_LEN)
-        .any(|record| record.first().is_some_and(|flags| flags & TOPOLOGY_CHANGE != 0))
+        .filter_map(|record| record.first().copied())
 }
 
 /// Reads the originating VLAN from the TLV after a PVST+ BPDU: type 0, length 2, VID. In both versions the TLV starts

@@ -155,10 +155,6 @@ impl Control {
             peers::forget_removed(&mut self.view, &compiled.tables.underlay);
         }
         self.protection.configure(now, compiled.watched);
-        self.trunk_probes.configure(now, Host { topology: &topology, view: &self.view });
-        if self.trunk_probes.prober.trunks().next().is_none() {
-            self.describe_trunks(now);
-        }
         for ((fid, _, mac), refusal) in refused {
             let bridge =
                 self.compiler.numbering.domain_of(fid).map(|(domain, _)| domain.owner().clone());

@@ -248,7 +248,7 @@ impl Control {
         interface.workers =
             self.hotplug.assignment.attach(PortPlan { interface: id, queues, pollers });
         self.put_interface(id, Some(interface));
-        self.trunks.lock().transit.forget(id);
+        self.trunks.lock().driver.forget(id);
         self.hotplug.is_compile_due = true;
         let Some(interface) = self.hotplug.table.handle(id) else { return };
         nic_link::watch(&interface, &self.hotplug.wakeup);
@@ -304,7 +304,7 @@ impl Control {
     }
 
     fn forget_interface(&mut self, id: InterfaceId) {
-        self.trunks.lock().transit.forget(id);
+        self.trunks.lock().driver.forget(id);
         self.shared.learning.lock().learner.live().set_lease(id, u64::MAX);
         let mut observed = self.shared.observed.lock();
         observed.neighbors.forget(id);

@@ -25,8 +25,7 @@ mod reuse;
 mod shared_lags;
 mod silent_lag_members;
 mod site_file;
-mod transit;
-mod trunk_probes;
+mod trunks;
 mod tunnel_probes;
 
 use std::collections::BTreeSet;
@@ -37,12 +36,10 @@ use std::time::Duration;
 use bridge_model::compile::{HostView, Numbering};
 use bridge_model::types::Name;
 use fwd::counters::CounterSlots;
-use fwd::{DropSample, PuntFrame};
 use fwd_worker::{LinkMonitor, Stopped, WorkerHandle};
 use parking_lot::Mutex;
 use protocols::lacp::Hold;
 use protocols::suppression::Domains;
-use rtrb::Consumer;
 
 use self::compiler::Compiler;
 use self::failover::{FailoverDriver, Images};
@@ -63,12 +60,11 @@ use self::shared_lags::SharedLags;
 use self::silent_lag_members::SilentLagMembers;
 use self::site_file::SiteFileDriver;
 pub use self::site_file::{EditCheck, SiteSource};
-use self::trunk_probes::TrunkProbes;
 use crate::drivers::dpdk_log::DpdkLog;
 use crate::drivers::failover::LeaseKeeper;
 use crate::drivers::protocols::{ProtocolHandle, Report};
 use crate::drivers::site_store::{Fingerprint, SiteStore};
-use crate::drivers::trunk_watch::{StandIn, TransitDriver, TrunkWatch};
+use crate::drivers::trunk_watch::{Punted, Rings, StandIn, TrunkDriver, TrunkWatch};
 use crate::state::Shared;
 use crate::state::events::Cause;
 
@@ -96,16 +92,12 @@ pub struct Parts {
     pub slots: CounterSlots,
     /// Loop detection, BPDU guard and root guard.
     pub protection: PortProtection,
-    /// A random number that distinguishes this process's trunk probes from an earlier process's.
-    pub run: u64,
     /// A random key for trunk probes, used until the host has a cluster key.
     pub secret: [u8; 32],
     /// The mailboxes of the workers.
     pub mailboxes: fwd::Publisher,
-    /// Control frames from each worker.
-    pub punts: Vec<Consumer<PuntFrame>>,
-    /// Samples of dropped frames from each worker.
-    pub samples: Vec<Consumer<DropSample>>,
+    /// Control frames and samples of dropped frames from each worker.
+    pub rings: Rings,
     /// Frequency of the workers' clock.
     pub ticks_per_second: u64,
     /// The workers, by index.
@@ -117,8 +109,7 @@ pub struct Parts {
     pub protocol: ProtocolHandle,
     /// The fail-over state machine, which enforces leases on the workers.
     pub leases: Arc<LeaseKeeper>,
-    /// Controls trunk-to-trunk forwarding.
-    pub transit: TransitDriver,
+    pub trunks: TrunkDriver,
 }
 
 struct Control {
@@ -130,7 +121,6 @@ struct Control {
     publisher: Publisher,
     site_file: SiteFileDriver,
     protection: PortProtection,
-    trunk_probes: TrunkProbes,
     punts: Punts,
     reuse: Reuse,
     hotplug: Hotplug,
@@ -157,8 +147,8 @@ pub fn spawn(parts: Parts) -> std::io::Result<(ControlHandle, JoinHandle<Vec<Sto
     let images = Images::new(parts.mailboxes, workers, Arc::clone(&parts.leases));
     let publisher = Publisher::new(shared(), images, parts.workers);
     let failover = FailoverDriver::start(&parts.shared, parts.leases, &publisher, &parts.protocol)?;
-    let trunks =
-        TrunkWatch::new(shared(), Arc::clone(&failover.keeper), parts.punts, parts.transit);
+    let (keeper, frames) = (Arc::clone(&failover.keeper), parts.protocol.frame_sender());
+    let trunks = TrunkWatch::new(shared(), keeper, frames, parts.rings, parts.trunks, parts.secret);
     let trunks = Arc::new(Mutex::new(trunks));
     let stand_in = StandIn::spawn(Arc::clone(&trunks), parts.protocol.link_notifier())?;
     let control = Control {
@@ -170,8 +160,7 @@ pub fn spawn(parts: Parts) -> std::io::Result<(ControlHandle, JoinHandle<Vec<Sto
         reuse: Reuse::new(parts.store.reuse_marker().into()),
         site_file: SiteFileDriver::start(shared(), parts.store, parts.fingerprint)?,
         protection: parts.protection,
-        trunk_probes: TrunkProbes::new(shared(), parts.run, parts.secret),
-        punts: Punts::new(shared(), parts.samples),
+        punts: Punts::new(shared()),
         hotplug: Hotplug::start(parts.interfaces, &parts.shared)?,
         links: LinkPoller::new(shared(), parts.monitor, parts.ticks_per_second),
         lldp: Lldp::default(),
@@ -206,7 +195,7 @@ impl Control {
         }
         drop(stand_in);
         self.publisher.cancel_replies();
-        self.trunks.lock().transit.open(&self.shared.interfaces.all(), Duration::MAX);
+        self.trunks.lock().driver.open(&self.shared.interfaces.all(), Duration::MAX);
         self.silent_lag_members.bounces.end_due(&self.shared.interfaces.all(), Duration::MAX);
         self.failover.stop();
         // Stop the protocols first, so that their final frames go out with the workers' last frames.
@@ -274,7 +263,7 @@ impl Control {
             Command::SetInterfaces(wanted, reply) => self.set_interfaces(now, &wanted, reply),
             Command::Key(cluster, key) => {
                 self.failover.keeper.claims.set_key((*key).clone());
-                self.trunk_probes.set_key((*key).clone());
+                self.trunks.lock().set_key((*key).clone());
                 self.protection.set_key(cluster, *key);
             }
             Command::Hold(hold) => self.hold_lags(now, hold),
@@ -298,12 +287,9 @@ impl Control {
     fn tick(&mut self) {
         let now = self.shared.now();
         self.follow_punts(now);
-        self.follow_transit(now);
-        let on_standby = self.punts.take_samples(now, &self.compiler, &mut self.protection);
-        self.trunk_probes.handle_samples(now, &on_standby);
+        self.follow_trunks(now);
         self.follow_protection(now);
         self.follow_leases();
-        self.follow_trunk_probes(now);
         self.shared_lags.exchange(now, &self.shared, &self.failover.keeper, &self.protocol);
         self.silent_lag_members.tick(&self.shared);
         self.follow_peers();
@@ -320,9 +306,10 @@ impl Control {
     }
 
     fn follow_punts(&mut self, now: Duration) {
-        let arrived = self.trunks.lock().serve();
-        let Self { punts, view, compiler, protection, trunk_probes, .. } = self;
-        let scopes = punts.dispatch(now, arrived, view, &compiler.slots, protection, trunk_probes);
+        let Punted { frames, samples } = self.trunks.lock().serve();
+        let Self { punts, view, compiler, protection, .. } = self;
+        punts.keep_samples(now, samples, compiler, protection);
+        let scopes = punts.dispatch(now, frames, view, &compiler.slots, protection);
         if !punts.passed_on.is_empty() {
             self.protocol.probe(std::mem::take(&mut punts.passed_on));
         }
@@ -399,7 +386,7 @@ impl Control {
             learning.learner.live().policers().prune(rte_rs::ticks());
         }
         if self.publisher.is_quiesced() {
-            self.trunks.lock().transit.open(&self.shared.interfaces.all(), now);
+            self.trunks.lock().driver.open(&self.shared.interfaces.all(), now);
         }
         self.publisher.report_programmed(now, oldest, self.site_file.ceiling());
     }

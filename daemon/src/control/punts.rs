@@ -7,29 +7,21 @@ use bridge_model::catalog::reason::{DropReason, PuntReason};
 use bridge_model::compile::{HostView, Scope};
 use bridge_model::topology::SendsTo;
 use bridge_model::types::Name;
-use failover::probing;
 use fwd::counters::{CounterSlots, Owner, PortSlot};
 use fwd::{DropSample, PuntFrame};
 use protocols::stp::snoop::Snooper;
-use rtrb::Consumer;
 
 use super::compiler::Compiler;
 use super::protection::PortProtection;
-use super::trunk_probes::TrunkProbes;
 use super::tunnel_probes;
 use crate::drivers::protocols::{Announcement, Outgoing};
 use crate::drivers::trunk_frames;
-use crate::drivers::trunk_watch::Punted;
 use crate::state::tunnel_packet::Outer;
 use crate::state::workers::ticks_as_time;
 use crate::state::{Shared, SiteView};
 
-/// Maximum samples taken from one worker per iteration, so that a flood of them does not delay requests.
-const BATCH: usize = 256;
-
 pub(super) struct Punts {
     shared: Arc<Shared>,
-    samples: Vec<Consumer<DropSample>>,
     snooper: Snooper,
     /// The loop probes to send on, into or out of a pseudowire. The caller of `dispatch` empties this list and the next.
     pub(super) passed_on: Vec<Outgoing>,
@@ -38,35 +30,21 @@ pub(super) struct Punts {
 }
 
 impl Punts {
-    pub(super) fn new(shared: Arc<Shared>, samples: Vec<Consumer<DropSample>>) -> Self {
-        Self {
-            shared,
-            samples,
-            snooper: Snooper::default(),
-            passed_on: Vec::new(),
-            tunnelled: Vec::new(),
-        }
+    pub(super) fn new(shared: Arc<Shared>) -> Self {
+        Self { shared, snooper: Snooper::default(), passed_on: Vec::new(), tunnelled: Vec::new() }
     }
 
     /// Dispatches the control frames. Returns the scopes to flush because of spanning tree topology changes.
     pub(super) fn dispatch(
         &mut self,
         now: Duration,
-        arrived: Vec<Punted>,
+        frames: Vec<PuntFrame>,
         view: &HostView,
         slots: &CounterSlots,
         protection: &mut PortProtection,
-        trunk_probes: &mut TrunkProbes,
     ) -> Vec<Scope> {
         let mut scopes = Vec::new();
-        for punted in arrived {
-            let frame = match punted {
-                Punted::Frame(frame) => frame,
-                Punted::Claim(trunk, vid, claim) => {
-                    trunk_probes.prober.handle(now, probing::Event::Claim(&trunk, vid, &claim));
-                    continue;
-                }
-            };
+        for frame in frames {
             match frame.reason {
                 PuntReason::Bpdu | PuntReason::Pvst => {
                     let site = self.shared.site();
@@ -76,19 +54,13 @@ impl Punts {
                     // A BPDU from a pseudowire has met the guards on the other host.
                     if binding.host == view.host {
                         protection.guard_trunk(now, &binding, &frame);
-                        trunk_probes.handle_bpdu(now, &binding);
                     }
                     let at = (&binding.host, &binding.interface);
                     scopes.extend(self.snooper.frame(now, &site.topology, at, &frame.bytes));
                 }
                 PuntReason::Lldp => self.take_lldp(now, slots, &frame),
                 PuntReason::LoopProbe => {
-                    let site = self.shared.site();
-                    let is_taken = trunk_frames::open(&site, &frame)
-                        .is_some_and(|opened| trunk_probes.handle_frame(now, &opened));
-                    if !is_taken {
-                        self.take_loop_probe(now, &site, protection, &frame);
-                    }
+                    self.take_loop_probe(now, &self.shared.site(), protection, &frame)
                 }
                 // Ignore these: a trunk without a LAG runs no LACP, and frames with the other punt reasons arrive
                 // on a separate ring.
@@ -143,31 +115,25 @@ impl Punts {
         }
     }
 
-    /// Stores samples of dropped frames for the API. Returns those of standby trunks.
-    pub(super) fn take_samples(
-        &mut self,
+    /// Stores samples of dropped frames for the API.
+    pub(super) fn keep_samples(
+        &self,
         now: Duration,
+        samples: Vec<DropSample>,
         compiler: &Compiler,
         protection: &mut PortProtection,
-    ) -> Vec<DropSample> {
-        if self.samples.iter().all(Consumer::is_empty) {
-            return Vec::new();
+    ) {
+        if samples.is_empty() {
+            return;
         }
-        let ticks = rte_rs::ticks();
-        let (mut on_access, mut on_standby) = (Vec::new(), Vec::new());
+        let (ticks, mut on_access) = (rte_rs::ticks(), Vec::new());
         let mut observed = self.shared.observed.lock();
-        for samples in &mut self.samples {
-            for _ in 0..BATCH {
-                let Ok(sample) = samples.pop() else { break };
-                if sample.reason == DropReason::BpduOnAccess {
-                    on_access.push((sample.port, sample.head.clone()));
-                } else if sample.reason == DropReason::TrunkStandby {
-                    on_standby.push(sample.clone());
-                }
-                let age =
-                    ticks_as_time(ticks.saturating_sub(sample.ticks), compiler.ticks_per_second);
-                observed.samples.keep(now.saturating_sub(age), sample);
+        for sample in samples {
+            if sample.reason == DropReason::BpduOnAccess {
+                on_access.push((sample.port, sample.head.clone()));
             }
+            let age = ticks_as_time(ticks.saturating_sub(sample.ticks), compiler.ticks_per_second);
+            observed.samples.keep(now.saturating_sub(age), sample);
         }
         drop(observed);
         // Access ports drop spanning tree frames. One a second is sampled, which is often enough for BPDU guard.
@@ -176,7 +142,6 @@ impl Punts {
                 protection.guard_access(now, &port, &head);
             }
         }
-        on_standby
     }
 }
 

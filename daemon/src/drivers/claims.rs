@@ -14,7 +14,7 @@ use failover::gateway::Gateway;
 use parking_lot::Mutex;
 
 use super::failover::LeaseKeeper;
-use super::protocols::{Outgoing, ProtocolHandle};
+use super::protocols::{FrameSender, Outgoing, ProtocolHandle};
 use super::trunk_frames;
 use crate::state::Shared;
 
@@ -80,9 +80,9 @@ impl ClaimsThread {
         keeper: Arc<LeaseKeeper>,
         protocol: &ProtocolHandle,
     ) -> std::io::Result<Self> {
-        let (own, send_frames) = (Arc::clone(&keeper), protocol.prober());
+        let (own, sender) = (Arc::clone(&keeper), protocol.frame_sender());
         let thread = std::thread::Builder::new().name("sluice-claims".to_owned());
-        let thread = Some(thread.spawn(move || run(&shared, &own, send_frames))?);
+        let thread = Some(thread.spawn(move || run(&shared, &own, &sender))?);
         Ok(Self { keeper, thread })
     }
 }
@@ -98,7 +98,7 @@ impl Drop for ClaimsThread {
     }
 }
 
-fn run(shared: &Shared, keeper: &LeaseKeeper, send_frames: impl Fn(Vec<Outgoing>)) {
+fn run(shared: &Shared, keeper: &LeaseKeeper, sender: &FrameSender) {
     let mailbox = &keeper.claims;
     mailbox.thread.get_or_init(std::thread::current);
     while !mailbox.is_closed.load(Ordering::Acquire) {
@@ -107,9 +107,7 @@ fn run(shared: &Shared, keeper: &LeaseKeeper, send_frames: impl Fn(Vec<Outgoing>
         for outgoing in keeper.enter(|gateway, now| gateway.poll_claims(now, &received)) {
             send(shared, keeper, outgoing, &mut frames);
         }
-        if !frames.is_empty() {
-            send_frames(frames);
-        }
+        sender.send(frames);
         std::thread::sleep(PAUSE);
         match keeper.with_gateway(Gateway::claims_due_in) {
             Some(wait) => std::thread::park_timeout(wait),

@@ -40,7 +40,7 @@ pub struct LeaseKeeper {
     ticks_per_second: u64,
     /// Frame digests from the heartbeat thread, for the protocol thread.
     digests: Inbox<FrameDigest>,
-    /// Trunk probe reports from the heartbeat thread, for the control thread.
+    /// Trunk probe reports from the heartbeat thread, for the trunk watch.
     trunk_reports: Inbox<probing::Report>,
     /// The heartbeat thread and the control thread.
     threads: OnceLock<(HeartbeatThread, Thread)>,

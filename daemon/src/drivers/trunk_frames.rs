@@ -69,7 +69,12 @@ pub fn build(
     let source = probe_source(site.view.interface(interface)?.mac);
     let tag = VlanTag { tpid: trunk.tpid, tci: vid.get() };
     let tag = (trunk.untagged_vid() != Some(vid)).then_some(tag);
-    let frame = envelope.frame(source, tag.as_slice(), body);
+    unchanged(site, name, envelope.frame(source, tag.as_slice(), body))
+}
+
+/// Addresses a finished frame to a trunk.
+pub fn unchanged(site: &SiteView, name: &Name, frame: Vec<u8>) -> Option<Outgoing> {
+    let interface = links_here(site, site.topology.trunks.get(name)?).next()?;
     Some(Outgoing { interface, slot: slot_of(site, name).unwrap_or_default(), frame })
 }
 

@@ -22,6 +22,7 @@ use bridge_model::reuse::{PeerRevisions, Quarantine};
 use bridge_model::topology::Topology;
 use bridge_model::types::{Epoch, InterfaceId, Name};
 use failover::claims::Run;
+use failover::trunks::{self, Trunks};
 use fwd::counters::{CounterLayout, CounterSlots, Snapshot, counters};
 use fwd::mac::{Isa, MacTable, MacWriter, Seed};
 use fwd::{Image, Learner, LearnerOptions, WorkerParts, publication};
@@ -49,7 +50,7 @@ use crate::drivers::failover::LeaseKeeper;
 use crate::drivers::mac_learning::{self, LearnThread};
 use crate::drivers::protocols::{self, Facts, ProtocolHandle};
 use crate::drivers::site_store::SiteStore;
-use crate::drivers::trunk_watch::TransitDriver;
+use crate::drivers::trunk_watch::{Rings, TrunkDriver};
 use crate::startup::exit::{Exit, FatalError};
 use crate::startup::initial_site::Loaded;
 use crate::startup::node_file;
@@ -332,15 +333,14 @@ fn assemble(
     let (compiled, numbering, slots, image) = loaded.build(&facts.site_file, build)?;
     install(&mut learner, &image, &compiled, clock.now());
 
-    let mut transit = TransitDriver::new(random_seed()?, links.clone(), Arc::clone(learner.live()));
-    let host = failover::Host { topology: &loaded.topology, view: &view };
-    transit.handle(clock.now(), &interfaces.table, failover::transit::Event::Configured(host));
+    let (topology, machine) = (Arc::new(loaded.topology), Trunks::new(&view.host, random_seed()?));
+    let mut trunks = TrunkDriver::new(machine, links.clone(), Arc::clone(learner.live()));
+    trunks.handle(clock.now(), &interfaces.table, trunks::Event::Configured(&topology, &view));
     let shares = interfaces.assignment.initial_ports();
     let (mailboxes, inputs) =
         WorkerInputs::all(shares, &image, &links, ticks_per_second, layout, node.idle_sleep);
     let spawned = Spawned::all(runtime, inputs, &mut learner)?;
 
-    let topology = Arc::new(loaded.topology);
     let ports =
         ports::local(&topology, &view, &compiled.tables, |id| interfaces.table.lacks_device(id));
     let site = Arc::new(SiteView {
@@ -378,17 +378,15 @@ fn assemble(
         numbering,
         slots,
         protection,
-        run: random_seed()?,
         secret: random()?,
         mailboxes,
-        punts: spawned.punts,
-        samples: spawned.samples,
+        rings: Rings { frames: spawned.punts, samples: spawned.samples },
         ticks_per_second,
         workers: spawned.handles,
         interfaces,
         monitor,
         protocol,
-        transit,
+        trunks,
     })
     .map_err(|why| error(&why))?;
     Ok(Engine {

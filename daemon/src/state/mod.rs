@@ -152,8 +152,8 @@ pub struct Observed {
     pub blocked: Vec<Condition>,
     /// Conditions for outdated hosts that must catch up before a reused VNI or VID is used with them.
     pub reuse: Vec<Condition>,
-    /// Conditions found by trunk probes.
-    pub trunk_probes: Vec<Condition>,
+    /// Conditions found by the trunk watch.
+    pub trunks: Vec<Condition>,
     /// The results of the continuity checks, by trunk of this host.
     pub continuity: BTreeMap<Name, Continuity>,
     /// Conditions derived from the gateways' VLAN claims.

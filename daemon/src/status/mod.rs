@@ -105,7 +105,7 @@ fn collect(shared: &Shared, site: &SiteView, now: Duration, scope: Scope) -> Vec
     bpdus_on_access(site, &observed, now, &mut list);
     port_limits::mtus(site, &observed, now, &mut list);
     list.extend(observed.blocked.iter().chain(&observed.interface_files).cloned());
-    list.extend(observed.trunk_probes.iter().chain(&observed.claims).cloned());
+    list.extend(observed.trunks.iter().chain(&observed.claims).cloned());
     list.extend(observed.reuse.iter().cloned());
     overload(&observed, &mut list);
     let left_out = lags::all_left_out(shared, site);

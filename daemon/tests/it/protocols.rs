@@ -34,6 +34,29 @@ fn topology_change_flushes_trunk_macs_but_not_access_port_macs() {
 }
 
 #[test]
+fn switch_port_that_keeps_discarding_is_named_until_it_delivers_data() {
+    enter_new_namespaces();
+    let (trunk, _guest) = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
+    let (gateway, client) = Gateway::start_default();
+    // A proposal, with a hello time and a forward delay of 1 s.
+    let mut proposal = bpdu(false);
+    (proposal[21], proposal[48], proposal[50]) = (0x0e, 1, 1);
+    let raised = || {
+        trunk.send(&proposal);
+        let reasons = client.conditions().into_iter().map(|(reason, _)| reason);
+        reasons.filter(|reason| matches!(&**reason, "SWITCH_PORT_BLOCKED" | "VLANS_DOWN")).count()
+    };
+
+    wait_for("the outage and its cause", || (raised() == 2).then_some(()));
+
+    wait_for("data to refute the BPDUs", || {
+        trunk.send(&tagged(10, ALL, test_mac(1), 0));
+        (raised() == 0).then_some(())
+    });
+    gateway.stop();
+}
+
+#[test]
 fn trunk_sends_lldp_and_a_shutdown_frame_on_stop() {
     enter_new_namespaces();
     let (trunk, _guest) = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));

@@ -76,7 +76,7 @@ pub(crate) use encap::{Fragmenter, encap_for_peer, flow_of};
 pub(crate) use lookup::{Destination, Source, check_source, destination, lookup_request};
 pub(crate) use mlag::tunnel_to_df;
 pub(crate) use parse::{Admission, Control, Parsed, RxMeta, admit};
-pub(crate) use pseudowire::{Carried, check_gate, tunnel_behind};
+pub(crate) use pseudowire::{Carried, check_gate, gated_action, tunnel_behind};
 pub(crate) use rewrite::{fits, rewrite};
 
 use burst::BurstJob;

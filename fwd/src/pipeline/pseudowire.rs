@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 
 use arrayvec::ArrayVec;
 use bridge_model::catalog::reason::{DropReason, PuntReason};
+use bridge_model::compile::ReservedAction;
 use bridge_model::types::{Fid, InterfaceId};
 use wire::ethernet::Header;
 use wire::inner::inherit_ecn;
@@ -72,6 +73,24 @@ pub(crate) fn check_gate(
         now < data.load(Ordering::Relaxed) || now < bpdus.load(Ordering::Relaxed) && is_bpdu(frame)
     });
     if is_open { Ok(()) } else { Err(DropReason::PseudowireDown) }
+}
+
+/// Rule PW3: returns the action for a control frame from `interface`. Until a pseudowire passes data, the control plane
+/// decides which of its BPDUs reach the switch.
+pub(crate) fn gated_action(
+    image: &Image,
+    interface: InterfaceId,
+    action: ReservedAction,
+    now: u64,
+) -> ReservedAction {
+    match (action, image.live.gate(interface)) {
+        (ReservedAction::Relay(Some(reason)), Some([_, data]))
+            if now >= data.load(Ordering::Relaxed) =>
+        {
+            ReservedAction::Consume(reason)
+        }
+        _ => action,
+    }
 }
 
 fn is_bpdu(frame: &[u8]) -> bool {

@@ -105,6 +105,7 @@ impl DataPlane<'_> {
                 (LegState::Silent, seen.silent),
                 (LegState::Missing, seen.missing),
                 (LegState::TreeBlocked, seen.blocked),
+                (LegState::Converging, seen.converging),
                 (LegState::Doubtful, seen.doubtful),
                 (LegState::Interconnecting, seen.interconnecting),
                 (LegState::Joined, seen.joined),

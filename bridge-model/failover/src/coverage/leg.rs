@@ -19,6 +19,8 @@ pub enum LegState {
     Silent,
     Missing,
     TreeBlocked,
+    /// The tree is about to open a port that some end hosts may need.
+    Converging,
     Doubtful,
     /// The host takes no VLAN over, but may go on forwarding as a last resort.
     Resigned,
@@ -37,13 +39,14 @@ pub enum LegState {
 
 impl LegState {
     /// The states that members report, each with its word on the wire.
-    pub const REPORTED: [(Self, &'static str); 12] = [
+    pub const REPORTED: [(Self, &'static str); 13] = [
         (Self::Blocked, "blocked"),
         (Self::NoUnderlay, "no-underlay"),
         (Self::Down, "down"),
         (Self::Silent, "silent"),
         (Self::Missing, "missing"),
         (Self::TreeBlocked, "tree-blocked"),
+        (Self::Converging, "converging"),
         (Self::Doubtful, "doubtful"),
         (Self::StaleVni, "stale-vni"),
         (Self::NoTunnel, "no-tunnel"),
@@ -81,6 +84,7 @@ impl LegState {
             Self::Silent => format!("the switch port of {trunk} passes nothing"),
             Self::Missing => format!("the switch port of {trunk} does not carry {vlans}"),
             Self::TreeBlocked => format!("spanning tree has not opened the switch port of {trunk}"),
+            Self::Converging => format!("spanning tree is still opening a path for {vlans}"),
             Self::Doubtful => format!("probes are lost between {trunk} and another trunk"),
             Self::Resigned => format!("the trunk, underlay or controller of {host} does not work"),
             Self::StaleVni => "a VTEP still sends the former VNI".to_owned(),

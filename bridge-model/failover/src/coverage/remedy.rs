@@ -67,7 +67,12 @@ impl Leg {
                 format!("Check the switch port of {trunk}, and the switch's uplinks.")
             }
             LegState::Missing => format!("Allow the VLANs on the switch port of {trunk}."),
-            LegState::TreeBlocked => format!("Check spanning tree on the switch port of {trunk}."),
+            LegState::TreeBlocked => format!(
+                "Check spanning tree on the switch port of {trunk}. If it does not open, turn bridge assurance and loop guard off there."
+            ),
+            LegState::Converging => {
+                "Wait for spanning tree, which takes two forward delays at most.".to_owned()
+            }
             LegState::Doubtful => {
                 format!("Check the switch port of {trunk}, and the links between the switches.")
             }

@@ -140,7 +140,13 @@ impl VlanVerdict {
         let mut passing = self.legs.iter().filter(|leg| leg.passes()).peekable();
         passing.peek().is_some()
             && passing.all(|leg| {
-                matches!(leg.state, LegState::Doubtful | LegState::StaleVni | LegState::NoTunnel)
+                matches!(
+                    leg.state,
+                    LegState::Converging
+                        | LegState::Doubtful
+                        | LegState::StaleVni
+                        | LegState::NoTunnel
+                )
             })
     }
 }

@@ -131,6 +131,12 @@ impl Walk<'_> {
             }
             legs.extend(link_counts.iter().map(|(host, count)| self.leg(trunk, host, *count, vid)));
         }
+        // The two ends of a pseudowire depend on each other's switch port.
+        if legs.iter().any(|leg| leg.state == LegState::Converging) {
+            let is_joined =
+                |leg: &&mut Leg| matches!(leg.state, LegState::Joined | LegState::Interconnecting);
+            legs.iter_mut().filter(is_joined).for_each(|leg| leg.state = LegState::Converging);
+        }
         let (gateway, state) = (self.gateway.clone(), VlanState::Unknown);
         let mut verdict = VlanVerdict { gateway, vids, state, far_side, legs, risk: None };
         if self.lacks_vteps(&verdict, vid) {

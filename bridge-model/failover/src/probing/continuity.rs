@@ -17,6 +17,8 @@ pub struct Continuity {
     pub blocked: VlanSet,
     /// Frames are lost between this trunk and another, and nothing shows which is at fault.
     pub doubtful: VlanSet,
+    /// Spanning tree may be holding these VLANs back, here or between the switches. Overlaps the other sets.
+    pub converging: VlanSet,
     /// BPDUs cross the trunk's pseudowire, so the tree may have blocked either trunk. Overlaps the other sets.
     pub joined: VlanSet,
     /// The `joined` VLANs in which both trunks deliver data.
@@ -24,6 +26,14 @@ pub struct Continuity {
 }
 
 impl Continuity {
+    /// Records that spanning tree keeps the switch port closed for `vids`, whatever else was known of them.
+    pub(crate) fn block(&mut self, vids: &VlanSet) {
+        for other in [&mut self.passing, &mut self.missing, &mut self.silent, &mut self.doubtful] {
+            *other = other.difference(vids);
+        }
+        self.blocked.add(vids);
+    }
+
     /// The VLANs in which this trunk is known to pass no frames.
     pub fn failing(&self) -> VlanSet {
         self.missing.union(&self.silent).union(&self.blocked)

@@ -48,7 +48,7 @@ pub enum Outcome {
     Kept,
 }
 
-/// A problem that probes have found on a trunk. A peer is another trunk of the same gateway bridge.
+/// A problem that probes or BPDUs show on a trunk. A peer is another trunk of the same gateway bridge.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Problem {
     /// The trunk is at fault.
@@ -77,6 +77,16 @@ pub enum Problem {
         /// The other trunk.
         peer: Name,
     },
+    /// Spanning tree may be holding VLANs back.
+    Converging {
+        /// The VLANs of that tree.
+        vids: VlanSet,
+    },
+    /// The trunk's switch port should long have opened.
+    Guarded {
+        /// The VLANs that it discards.
+        vids: VlanSet,
+    },
     /// The trunk's switch port lacks VLANs.
     VlansLacking {
         /// The missing VLANs.
@@ -96,6 +106,8 @@ impl Problem {
     pub const fn reason(&self) -> Reason {
         match self {
             Self::Silent { .. } => Reason::TrunkSilent,
+            Self::Converging { .. } => Reason::TreeConverging,
+            Self::Guarded { .. } => Reason::SwitchPortBlocked,
             Self::Unclear { .. } | Self::Split { .. } | Self::Throttled { .. } => {
                 Reason::TrunkProbesLost
             }
@@ -113,7 +125,11 @@ impl Problem {
             Self::Throttled { .. } => {
                 Some("The switch may drop other floods of the forwarder too. Unicast passes.")
             }
-            Self::Silent { .. } | Self::Unclear { .. } | Self::Split { .. } => None,
+            Self::Silent { .. }
+            | Self::Unclear { .. }
+            | Self::Split { .. }
+            | Self::Converging { .. }
+            | Self::Guarded { .. } => None,
         }
     }
 }
@@ -160,6 +176,14 @@ impl fmt::Display for Problem {
             Self::Throttled { peer } => write!(
                 f,
                 "probes are lost from this trunk or trunks/{peer}, whichever forwards, as under the switch's storm control; no VLAN is moved"
+            ),
+            Self::Converging { vids } => {
+                write!(f, "spanning tree is still opening a path for {}", Named(vids))
+            }
+            Self::Guarded { vids } => write!(
+                f,
+                "spanning tree keeps the switch port closed for {}, as bridge assurance and loop guard do while no BPDU arrives",
+                Named(vids)
             ),
             Self::VlansLacking { vids } => {
                 write!(f, "the switch port of this trunk does not carry {}", Named(vids))

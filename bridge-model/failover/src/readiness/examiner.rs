@@ -180,7 +180,7 @@ impl<'a> Pass<'a> {
         let reason = match state {
             LegState::Blocked => Reason::Blocked,
             LegState::TreeBlocked if is_forwarded => Reason::Blocked,
-            LegState::Doubtful if is_forwarded => Reason::Unknown,
+            LegState::Converging | LegState::Doubtful if is_forwarded => Reason::Unknown,
             LegState::Missing => Reason::VlanMissing,
             LegState::Down | LegState::Silent | LegState::TreeBlocked => Reason::TrunkDown,
             _ => Reason::NoForwarder,

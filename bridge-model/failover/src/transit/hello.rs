@@ -34,7 +34,7 @@ pub enum State {
     Settling,
     /// The end waits for the other.
     Ready,
-    /// Only BPDUs pass.
+    /// Only BPDUs cross, and each end decides which of them reach its switch.
     Listening,
     Forwarding,
 }
@@ -67,7 +67,7 @@ pub struct Hello {
     pub state: State,
     /// The receiver's claims reach the sender through the switches.
     pub(super) hears_claims: bool,
-    /// A BPDU has come through the pseudowire since it was last cut.
+    /// A BPDU has come through the pseudowire to the sender's switch since the last cut.
     pub(super) has_bpdu: bool,
     pub(super) trunk: NameHash,
     pub(super) stamp: Stamp,

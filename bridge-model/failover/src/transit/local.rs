@@ -12,8 +12,8 @@ use bridge_model::topology::{TrunkPort, VlanSet};
 use bridge_model::types::{InterfaceId, Name};
 
 use super::cable::{Cable, Duty, End};
-use super::{Action, Readings, interfaces_of};
-use crate::host::Host;
+use super::{Action, Readings};
+use crate::host::{Host, interfaces_of};
 use crate::timing::Timing;
 
 #[derive(Debug)]

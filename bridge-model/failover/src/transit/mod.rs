@@ -1,9 +1,10 @@
 //! Makes transit behave as a cable does, so that data never passes where BPDUs have not (redundancy rule 4).
 //!
-//! `local` and `cable` cover the trunks of one host. `pseudowire`, `tree` and `hello` cover the trunks of two.
+//! `local` and `cable` cover the trunks of one host. `pseudowire`, `join`, `tree` and `hello` cover the trunks of two.
 
 mod cable;
 mod hello;
+mod join;
 mod local;
 mod pseudowire;
 mod tree;
@@ -11,30 +12,40 @@ mod tree;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use bridge_model::topology::{Pseudowire, TrunkPort, VlanSet};
-use bridge_model::types::{InterfaceId, Name};
+use bridge_model::topology::{Pseudowire, VlanSet};
+use bridge_model::types::{InterfaceId, Name, VlanId};
 
 pub use self::hello::{Hello, State};
 use self::local::LocalTransit;
 pub use self::local::members;
 use self::pseudowire::{Plan, Session};
 use crate::coverage::{Leg, LegState};
-use crate::host::{Host, is_connected};
+use crate::host::{Host, interfaces_of, is_connected};
 use crate::probing::Continuity;
+use crate::switch_port::SwitchPort;
 use crate::timing::Timing;
 use crate::vids::Vids;
 
+/// A frame to a spanning tree address.
+#[derive(Clone, Copy, Debug)]
+pub struct ReceivedBpdu<'a> {
+    /// A trunk's interface, or the virtual interface of a pseudowire.
+    pub interface: InterfaceId,
+    pub frame: &'a [u8],
+    /// The workers have passed it on.
+    pub is_relayed: bool,
+}
+
 /// An input to [`Transit`].
 #[derive(Debug)]
-pub enum Event<'a> {
+pub(crate) enum Event<'a> {
     /// The site or a link has changed.
     Configured(Host<'a>),
     /// The device of this interface is gone or new.
     Replaced(InterfaceId),
-    /// A BPDU has arrived on a trunk's interface, or on the virtual interface of a pseudowire.
-    Bpdu(InterfaceId, &'a [u8]),
-    /// A current claim of another host has arrived on this trunk.
-    Claim(&'a Name),
+    Bpdu(ReceivedBpdu<'a>),
+    /// A current claim of another host has arrived on this trunk, in this VLAN.
+    Claim(&'a Name, VlanId),
     /// A hello has come from the tunnel address of its sender.
     Hello(Hello),
     /// The bounces after a stall are over, and the transit deadline is lifted.
@@ -59,9 +70,9 @@ pub struct Readings {
     /// The transit deadline has passed.
     pub has_stalled: bool,
     pub drain: Drain,
-    /// The VLANs that other gateways claim. Needed only after a [lost link](Transit::has_lost_link).
+    /// The VLANs that other gateways claim. Needed only after a [lost link](crate::trunks::Trunks::has_lost_link).
     pub elsewhere: Vids,
-    /// By [trunk with a pseudowire](Transit::trunks): the linked VLANs in which data has arrived since the last reading.
+    /// By trunk: the [watched](crate::trunks::Trunks::watched) VLANs in which data has arrived since the last reading.
     pub active: BTreeMap<Name, VlanSet>,
 }
 
@@ -74,7 +85,7 @@ pub struct Gate {
 
 /// An action that the caller must perform, in the order returned.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Action {
+pub(crate) enum Action {
     /// Set whether the transit deadline applies to this interface.
     Watch(InterfaceId, bool),
     /// Take this link down for [`Timing::LINK_BOUNCE`], for this reason.
@@ -83,14 +94,15 @@ pub enum Action {
     Send(Name, Hello),
     /// Give the workers the gate of this virtual interface.
     Gate(InterfaceId, Gate),
+    /// Send this BPDU on a trunk.
+    Relay(Name, Vec<u8>),
     /// Data has begun or ceased to cross the pseudowire of this gateway bridge, or a port at its ends has opened.
-    /// Flush and announce its VLANs, and [tell the prober](crate::probing::Prober::set_joined).
     Rerouted(Name),
 }
 
 /// State machine for the transit trunks and pseudowires of one host.
 #[derive(Debug)]
-pub struct Transit {
+pub(crate) struct Transit {
     run: u64,
     timing: Timing,
     local: LocalTransit,
@@ -101,24 +113,24 @@ pub struct Transit {
 
 impl Transit {
     /// `run` must differ from start to start.
-    pub fn new(run: u64) -> Self {
+    pub(crate) fn new(run: u64) -> Self {
         let (timing, local, sessions, drain) = Default::default();
         Self { run, timing, local, sessions, drain }
     }
 
-    pub fn handle(&mut self, now: Duration, event: Event<'_>) -> Vec<Action> {
+    pub(crate) fn handle(&mut self, now: Duration, event: Event<'_>) -> Vec<Action> {
         let (mut actions, sessions) = (Vec::new(), self.sessions.iter_mut());
         match event {
             Event::Configured(host) => self.configure(now, host, &mut actions),
             Event::Replaced(id) => self.local.forget(id, &mut actions),
-            Event::Bpdu(id, frame) => {
-                self.local.record_bpdu(now, id);
-                sessions.for_each(|one| one.record_bpdu(now, id, frame));
+            Event::Bpdu(bpdu) => {
+                self.local.record_bpdu(now, bpdu.interface);
+                sessions.for_each(|one| one.record_bpdu(now, bpdu, &mut actions));
             }
-            Event::Claim(trunk) => {
+            Event::Claim(trunk, vid) => {
                 sessions
                     .filter(|one| one.plan.trunk == *trunk)
-                    .for_each(|one| one.record_claim(now));
+                    .for_each(|one| one.record_claim(now, vid));
             }
             Event::Hello(hello) => sessions.for_each(|one| one.record_hello(now, &hello)),
             Event::Resumed => self.local.is_resuming = false,
@@ -128,22 +140,22 @@ impl Transit {
     }
 
     /// Whether a stall has been answered by bounces, and [`Event::Resumed`] is awaited.
-    pub const fn is_resuming(&self) -> bool {
+    pub(crate) const fn is_resuming(&self) -> bool {
         self.local.is_resuming
     }
 
     /// Whether one of this host's own transit trunks is down.
-    pub fn has_lost_link(&self) -> bool {
+    pub(crate) fn has_lost_link(&self) -> bool {
         self.local.has_lost_link()
     }
 
-    /// This host's trunks that have a pseudowire, each with its linked VLANs.
-    pub fn trunks(&self) -> impl Iterator<Item = (&Name, &VlanSet)> {
-        self.sessions.iter().map(|one| (&one.plan.trunk, &one.linked))
+    /// This host's trunks that have a pseudowire, each with its linked VLANs and its switch port.
+    pub(crate) fn trunks(&self) -> impl Iterator<Item = (&Name, &VlanSet, &SwitchPort)> {
+        self.sessions.iter().map(|one| (&one.plan.trunk, &one.linked, one.switch_port()))
     }
 
     /// The gateway bridges whose pseudowire passes data.
-    pub fn joined(&self) -> BTreeSet<Name> {
+    pub(crate) fn joined(&self) -> BTreeSet<Name> {
         self.sessions
             .iter()
             .filter(|one| one.is_joined)
@@ -152,12 +164,12 @@ impl Transit {
     }
 
     /// The gateway bridges whose pseudowire passes no data, each with the reason.
-    pub fn problems(&self) -> impl Iterator<Item = (&Name, String)> {
-        self.sessions.iter().filter_map(|one| Some((&one.plan.gateway, one.problem()?)))
+    pub(crate) fn problems(&self, now: Duration) -> impl Iterator<Item = (&Name, String)> {
+        self.sessions.iter().filter_map(move |one| Some((&one.plan.gateway, one.problem(now)?)))
     }
 
     /// Adds the pseudowires' knowledge of their trunks to that of the prober.
-    pub fn add_continuity(&self, now: Duration, trunks: &mut BTreeMap<Name, Continuity>) {
+    pub(crate) fn add_continuity(&self, now: Duration, trunks: &mut BTreeMap<Name, Continuity>) {
         for session in &self.sessions {
             session.add_continuity(now, trunks.entry(session.plan.trunk.clone()).or_default());
         }
@@ -213,7 +225,7 @@ pub fn drain_obstacle(wire: &Pseudowire<'_>, legs: &[&Leg]) -> Option<String> {
         let why = "spanning tree joins the switches through the pseudowire; repair their own link, or give it a lower cost";
         return Some(why.to_owned());
     }
-    if legs.iter().any(|leg| leg.state == LegState::Joined) {
+    if legs.iter().any(|leg| matches!(leg.state, LegState::Joined | LegState::Converging)) {
         return Some("the pseudowire is not cut yet; see `sluice status --all-hosts`".to_owned());
     }
     let is_needed = near.iter().any(|leg| leg.passes() || leg.is_available());
@@ -224,12 +236,6 @@ pub fn drain_obstacle(wire: &Pseudowire<'_>, legs: &[&Leg]) -> Option<String> {
     (is_needed && !is_open).then(|| {
         format!("trunks/{trunk} is not seen to pass frames; see `sluice status --all-hosts`")
     })
-}
-
-/// The interface of a trunk on this host, or the members of its LAG.
-fn interfaces_of(Host { topology, view }: Host<'_>, trunk: &TrunkPort) -> Vec<InterfaceId> {
-    let here = topology.links_of_trunk(trunk).iter().filter(|link| link.host == view.host);
-    here.filter_map(|link| view.interface_id(&link.interface)).collect()
 }
 
 #[cfg(test)]

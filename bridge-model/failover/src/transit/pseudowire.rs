@@ -7,15 +7,15 @@ use std::time::Duration;
 
 use bridge_model::compile::NameHash;
 use bridge_model::topology::{Pseudowire, VlanSet};
-use bridge_model::types::{InterfaceId, Name};
-use wire::bpdu::Bpdu;
-use wire::ethernet::Header;
+use bridge_model::types::{InterfaceId, Name, VlanId};
 
 use super::hello::{Hello, Stamp, State};
+use super::join::{Claims, Join};
 use super::tree::{Side, Tree};
-use super::{Action, Drain, Gate, Readings};
+use super::{Action, Drain, Gate, Readings, ReceivedBpdu};
 use crate::host::Host;
 use crate::probing::{Continuity, Signal};
+use crate::switch_port::{Message, SwitchPort};
 use crate::timing::Timing;
 
 /// The identity of a pseudowire. A change of it begins a new session.
@@ -81,8 +81,7 @@ pub(super) struct Session {
     /// The sibling's newest hello with a current echo.
     far: Option<Hello>,
     sent: Option<Hello>,
-    /// Since when both ends pass BPDUs.
-    listening_since: Option<Duration>,
+    join: Join,
 }
 
 impl Session {
@@ -97,12 +96,12 @@ impl Session {
             run,
             state: State::NoTree,
             gate: Gate::default(),
-            tree: Tree::NEW,
+            tree: Tree::new(),
             port: Some(Port { up_since: now, ..Port::default() }),
             echo: Stamp::default(),
             far: None,
             sent: None,
-            listening_since: None,
+            join: Join::default(),
         }
     }
 
@@ -119,18 +118,47 @@ impl Session {
         }
     }
 
-    pub(super) fn record_bpdu(&mut self, now: Duration, id: InterfaceId, frame: &[u8]) {
-        let is_far = id == self.plan.interface && self.state >= State::Listening;
-        if (is_far || self.devices.contains(&id))
-            && let Ok(header) = Header::parse(frame)
-            && let Ok(bpdu) = Bpdu::parse(frame, &header)
-        {
-            let side = if is_far { Side::Far } else { Side::Near };
-            self.tree.record(now, side, bpdu.vlan(&header, None), &bpdu);
+    pub(super) const fn switch_port(&self) -> &SwitchPort {
+        &self.tree.near
+    }
+
+    pub(super) fn record_bpdu(
+        &mut self,
+        now: Duration,
+        bpdu: ReceivedBpdu<'_>,
+        actions: &mut Vec<Action>,
+    ) {
+        let Some(message) = Message::parse(bpdu.frame) else { return };
+        if self.devices.contains(&bpdu.interface) {
+            self.tree.record_near(now, &message);
+        } else if bpdu.interface == self.plan.interface && self.state >= State::Listening {
+            self.tree.far.record(now, &message);
+            if bpdu.is_relayed {
+                self.tree.record_delivery(now, &message);
+            } else if self.join.admit(now, &self.tree, &message, bpdu.frame) {
+                self.deliver(now, &message, bpdu.frame.to_vec(), actions);
+            }
         }
     }
 
-    pub(super) fn record_claim(&mut self, now: Duration) {
+    fn deliver(
+        &mut self,
+        now: Duration,
+        message: &Message,
+        mut frame: Vec<u8>,
+        actions: &mut Vec<Action>,
+    ) {
+        // A new cable's ports signal a topology change as they open. A port that turns from designated to root does
+        // not, and the near switch would keep its MACs on the old path.
+        if message.bpdu.tree.is_some_and(|it| it.flags.learning & !it.flags.designated != 0) {
+            wire::bpdu::signal_topology_change(&mut frame);
+        }
+        self.tree.record_delivery(now, message);
+        actions.push(Action::Relay(self.plan.trunk.clone(), frame));
+    }
+
+    pub(super) fn record_claim(&mut self, now: Duration, vid: VlanId) {
+        self.tree.near.record_data(now, [vid].into_iter());
         if let Some(port) = &mut self.port {
             port.claim_at = Some(now);
             port.opened_at.get_or_insert(now);
@@ -143,6 +171,10 @@ impl Session {
         let is_old =
             |far: &Hello| far.stamp.run == hello.stamp.run && far.stamp.time > hello.stamp.time;
         if is_ours && !self.far.as_ref().is_some_and(is_old) {
+            // The far end has begun anew, perhaps between two ticks. Only a claim sets it back for another reason.
+            if self.far.as_ref().is_some_and(|far| hello.state < far.state) && !hello.hears_claims {
+                self.join = Join::default();
+            }
             self.echo = hello.stamp;
             if hello.echo.run == self.run && hello.echo.time <= now {
                 self.far = Some(hello.clone());
@@ -159,14 +191,15 @@ impl Session {
     ) {
         let hold = self.timing.pseudowire_hold();
         self.far.take_if(|far| now >= far.echo.time + hold);
-        self.watch_port(now, readings.active.get(&self.plan.trunk));
-        let state = self.obstacle(now, readings, drain).unwrap_or_else(|| self.progress(now));
+        let active = readings.active.get(&self.plan.trunk);
+        self.watch_port(now, active);
+        let state =
+            self.obstacle(now, readings, drain).unwrap_or_else(|| self.progress(now, actions));
         self.enter(now, state, actions);
         // Earlier announcements were discarded, and a port that opens as an edge port signals no topology change.
-        if let Some(port) =
-            self.port.as_mut().filter(|port| !port.is_announced && port.opened_at.is_some())
-        {
-            port.is_announced = true;
+        let has_opened = active.is_some() && self.tree.near.take_opened(now);
+        let port = self.port.as_mut().filter(|port| port.opened_at.is_some());
+        if port.is_some_and(|port| !std::mem::replace(&mut port.is_announced, true)) || has_opened {
             actions.push(Action::Rerouted(self.plan.gateway.clone()));
         }
     }
@@ -185,10 +218,11 @@ impl Session {
             port.period_end = now + self.timing.probe_evidence();
         }
         if let Some(vids) = active.filter(|vids| !vids.is_empty()) {
+            self.tree.near.record_data(now, vids.iter());
             port.active[0].add(vids);
             port.opened_at.get_or_insert(now);
         }
-        if self.listening_since.is_some_and(|since| self.tree.is_disputed(since)) {
+        if self.join.released_at.is_some_and(|since| self.tree.is_disputed(since)) {
             port.disputed_until = now + Timing::PSEUDOWIRE_RETRY;
         } else if is_two_way {
             port.disputed_until = Duration::ZERO;
@@ -217,11 +251,11 @@ impl Session {
     }
 
     /// Returns the next state of an end without an obstacle.
-    fn progress(&mut self, now: Duration) -> State {
+    fn progress(&mut self, now: Duration, actions: &mut Vec<Action>) -> State {
         let Some(far) = self.far.as_ref().filter(|far| far.state >= State::Ready) else {
             return State::Ready;
         };
-        let hears_claims = self.hears_claims(now);
+        let (hears_claims, has_reached_far) = (self.hears_claims(now), far.has_bpdu);
         if self.state < State::Listening {
             // The tree does not notice a mute trunk, and might block the other for it.
             let is_one_way = far.state == State::Ready && hears_claims != far.hears_claims;
@@ -231,13 +265,29 @@ impl Session {
         if now >= self.gate.bpdus || self.state == State::Forwarding && is_silent {
             return State::Ready;
         }
-        self.listening_since =
-            (far.state >= State::Listening).then(|| self.listening_since.unwrap_or(now));
-        // Each tree sends a BPDU within a hello time. Claims arrive only while both ports forward into one network.
-        let has_listened =
-            self.listening_since.is_some_and(|since| now >= since + self.tree.hello_time * 5 / 4);
-        let has_crossed = (self.tree.has_heard(Side::Far) || far.has_bpdu) && !is_silent;
-        if has_listened && has_crossed && !hears_claims {
+        if far.state < State::Listening {
+            self.join = Join::default();
+            return State::Listening;
+        }
+        // The far end may release first, and then cease to hear claims.
+        let is_one_way = hears_claims != far.hears_claims && !has_reached_far;
+        let claims = if is_one_way {
+            Claims::OneWay
+        } else if hears_claims {
+            Claims::Heard
+        } else {
+            Claims::Unheard
+        };
+        for (message, frame) in self.join.release(now, &self.tree, claims) {
+            self.deliver(now, &message, frame, actions);
+        }
+        if let Some(port) = self.port.as_mut().filter(|_| self.join.settle(&self.tree)) {
+            // Only a claim after the ports' agreement shows a loop.
+            port.claim_at = None;
+        }
+        let has_crossed = (self.tree.has_heard(Side::Far) || has_reached_far) && !is_silent;
+        // Claims arrive only while both ports forward into one network.
+        if self.join.is_complete(now, &self.tree) && has_crossed && !self.hears_claims(now) {
             State::Forwarding
         } else {
             State::Listening
@@ -283,7 +333,7 @@ impl Session {
             self.set_connected(now, true);
         }
         self.tree.forget(Side::Far);
-        self.listening_since = None;
+        self.join = Join::default();
     }
 
     fn send_hello(&mut self, now: Duration, actions: &mut Vec<Action>) {
@@ -340,26 +390,38 @@ impl Session {
         Some(port.opened_at.map_or(latest, |at| at.min(latest)))
     }
 
+    /// Whether the link is new, and its port has sent no BPDU yet or is listening as 802.1D does.
+    fn is_listening(&self, now: Duration) -> bool {
+        self.port.as_ref().filter(|port| port.is_new).is_some_and(|port| {
+            Some(now) < self.opens_at(port)
+                || port.opened_at.is_none() && !self.tree.has_heard(Side::Near)
+        })
+    }
+
     pub(super) fn add_continuity(&self, now: Duration, found: &mut Continuity) {
-        if self.state >= State::Listening {
+        let near = &self.tree.near;
+        found.converging = near.converging(now).intersection(&self.linked);
+        if self.join.released_at.is_some() {
             found.joined.clone_from(&self.linked);
             found.interconnecting = self.interconnected();
-        } else if self
-            .port
-            .as_ref()
-            .is_some_and(|port| port.is_new && Some(now) < self.opens_at(port))
-        {
-            *found = Continuity { blocked: self.linked.clone(), ..Continuity::default() };
+        } else if self.is_listening(now) {
+            found.block(&self.linked);
+        } else {
+            found.block(&near.closed(now).union(&near.blocked(now)).intersection(&self.linked));
         }
     }
 
     /// Says why no data passes.
-    pub(super) fn problem(&self) -> Option<String> {
+    pub(super) fn problem(&self, now: Duration) -> Option<String> {
         let Plan { host, trunk, sibling, far_trunk, .. } = &self.plan;
         let Some(far) = &self.far else {
             return Some(format!("{sibling} does not answer over the underlay"));
         };
-        let (state, host, trunk) = (self.state, host, trunk).min((far.state, sibling, far_trunk));
+        let (state, host, trunk) = match self.join.awaited(now, &self.tree) {
+            Some(Side::Near) => (State::Settling, host, trunk),
+            Some(Side::Far) => (State::Settling, sibling, far_trunk),
+            None => (self.state, host, trunk).min((far.state, sibling, far_trunk)),
+        };
         let hears_claims = self.sent.as_ref().is_some_and(|sent| sent.hears_claims);
         Some(match state {
             State::Drained => format!("{host} is starting, drained or about to be drained"),
@@ -369,7 +431,10 @@ impl Session {
             State::Settling => {
                 format!("spanning tree has not yet opened the switch port of trunks/{trunk}")
             }
-            State::Ready | State::Listening if hears_claims == far.hears_claims => {
+            State::Ready | State::Listening
+                if hears_claims == far.hears_claims
+                    || self.state.max(far.state) == State::Forwarding =>
+            {
                 "only BPDUs pass, until spanning tree has seen the new path".to_owned()
             }
             State::OneWay | State::Ready | State::Listening => {

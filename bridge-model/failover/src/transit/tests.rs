@@ -5,6 +5,7 @@ use bridge_model::site;
 use bridge_model::types::{MacAddr, VlanId};
 
 use super::*;
+use crate::switch_port::tests::Frame;
 
 const SITE: &str = "hosts: [{name: a, vtep: 192.0.2.1}, {name: b, vtep: 192.0.2.2}]
 tunnelZones: [{name: dc, kind: vxlan, hosts: [a, b]}]
@@ -33,13 +34,6 @@ fn configure(
     let view = &HostView::new(host.parse().unwrap(), ["p0", "p1"].map(interface).into());
     let topology = &site::parse("site.yaml", site).unwrap();
     machine.handle(now, Event::Configured(Host { topology, view }))
-}
-
-/// A configuration BPDU of 802.1D with the default timers.
-pub(super) fn bpdu() -> Vec<u8> {
-    let mut frame = vec![1, 0x80, 0xc2, 0, 0, 0, 2, 0, 0, 0, 0, 1, 0, 38, 0x42, 0x42, 3];
-    frame.extend([0; 29].into_iter().chain([20, 0, 2, 0, 15, 0]));
-    frame
 }
 
 /// The frames that reach a host.
@@ -78,7 +72,7 @@ impl Pair {
 
     fn joined(east: &[Gets]) -> Self {
         let mut pair = Self::new();
-        assert_eq!(pair.run(3, [APART, APART]), "BPDUs");
+        assert_eq!(pair.run(5, [APART, APART]), "BPDUs");
         assert_eq!(pair.run(5, [DESIGNATED, east]), "data");
         pair
     }
@@ -112,13 +106,17 @@ impl Pair {
         let (now, other, has) = (self.now, 1 - end, |kind| gets[end].contains(&kind));
         let trunk: Name = ["west", "east"][end].parse().unwrap();
         if has(Bpdus) && now.as_millis().is_multiple_of(2000) {
-            self.machines[end].handle(now, Event::Bpdu(InterfaceId([0, 1][end]), &bpdu()));
+            let frame = &Frame::classic([1, 2][end]).bytes();
+            let bpdu =
+                |interface, is_relayed| Event::Bpdu(ReceivedBpdu { interface, frame, is_relayed });
+            self.machines[end].handle(now, bpdu(InterfaceId([0, 1][end]), true));
             if self.passes() != "nothing" {
-                self.machines[other].handle(now, Event::Bpdu(self.gates[other].0, &bpdu()));
+                let (interface, gate) = self.gates[other];
+                self.machines[other].handle(now, bpdu(interface, now < gate.data));
             }
         }
         if has(Claims) {
-            self.machines[end].handle(now, Event::Claim(&trunk));
+            self.machines[end].handle(now, Event::Claim(&trunk, VlanId::new(10).unwrap()));
         }
         let vids = VlanId::new(10).into_iter().filter(|_| has(Data)).collect();
         let readings = Readings {
@@ -141,7 +139,7 @@ impl Pair {
     }
 
     fn problem(&self) -> String {
-        self.machines[EAST].problems().map(|(_, why)| why).collect()
+        self.machines[EAST].problems(self.now).map(|(_, why)| why).collect()
     }
 }
 

@@ -1,10 +1,11 @@
-//! Reads the state of the two switch ports of a pseudowire from the BPDUs that they send.
+//! Follows the BPDUs between the two switch ports of a pseudowire, and finds a port that does not hear the other.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bridge_model::types::VlanId;
-use wire::bpdu::{Bpdu, Version};
+use wire::bpdu::Version;
+
+use crate::switch_port::{Message, SwitchPort, TreeId};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -17,17 +18,19 @@ pub(super) enum Side {
 
 #[derive(Debug)]
 pub(super) struct Tree {
+    pub(super) near: SwitchPort,
+    pub(super) far: SwitchPort,
     pub(super) hello_time: Duration,
-    /// The forward delay of 802.1D. A rapid tree has none that matters: its ports agree by a handshake.
+    /// The forward delay of 802.1D. A rapid tree has none that matters: its BPDUs tell the state of their port.
     pub(super) forward_delay: Option<Duration>,
     /// The side that last sent a BPDU as a designated port.
     speaker: Side,
     /// When the hello time was last confirmed.
     hello_time_at: Duration,
-    /// By side: the last BPDU.
+    /// By side: the last BPDU. Those of the far port count only if they reach the near one.
     heard: [Option<Duration>; 2],
     /// The common tree, and with PVST+ that of each VLAN.
-    instances: BTreeMap<Option<VlanId>, Instance>,
+    instances: BTreeMap<TreeId, Instance>,
     /// Until when both ports have kept claiming the designated role in some tree.
     disputed_at: Option<Duration>,
 }
@@ -43,35 +46,62 @@ struct Instance {
 }
 
 impl Tree {
-    pub(super) const NEW: Self = Self {
-        hello_time: SECOND,
-        forward_delay: None,
-        speaker: Side::Near,
-        hello_time_at: Duration::ZERO,
-        heard: [None; 2],
-        instances: BTreeMap::new(),
-        disputed_at: None,
-    };
-
-    pub(super) fn record(&mut self, now: Duration, side: Side, vid: Option<VlanId>, bpdu: &Bpdu) {
-        self.heard[side as usize] = Some(now);
-        let Some(vector) = bpdu.tree else { return };
-        // The bounds are those of 802.1D. Among several trees, the slowest counts.
-        let hello_time = vector.hello_time.clamp(SECOND, 10 * SECOND);
-        if hello_time >= self.hello_time || now >= self.hello_time_at + self.patience() {
-            (self.hello_time, self.hello_time_at) = (hello_time, now);
-        }
-        self.forward_delay =
-            (bpdu.version == Version::Stp).then(|| vector.forward_delay.clamp(SECOND, 30 * SECOND));
-        if vector.is_designated {
-            self.speaker = side;
-            self.record_designated(now, side, vid);
+    pub(super) fn new() -> Self {
+        Self {
+            near: SwitchPort::default(),
+            far: SwitchPort::default(),
+            hello_time: SECOND,
+            forward_delay: None,
+            speaker: Side::Near,
+            hello_time_at: Duration::ZERO,
+            heard: [None; 2],
+            instances: BTreeMap::new(),
+            disputed_at: None,
         }
     }
 
-    fn record_designated(&mut self, now: Duration, side: Side, vid: Option<VlanId>) {
+    /// Records a BPDU from the trunk.
+    pub(super) fn record_near(&mut self, now: Duration, message: &Message) {
+        if self.near.has_sent(message) {
+            self.near.record(now, message);
+            if message.tree.is_none() {
+                // The first IEEE BPDU may show that earlier ones came from another switch.
+                self.instances.retain(|tree, _| self.near.vector(*tree).is_some());
+            }
+            self.record(now, Side::Near, message);
+        }
+    }
+
+    /// Records a BPDU from the pseudowire that has gone on to the near port.
+    pub(super) fn record_delivery(&mut self, now: Duration, message: &Message) {
+        self.near.record_delivery(now, message);
+        if self.far.has_sent(message) {
+            self.record(now, Side::Far, message);
+        }
+    }
+
+    /// The time within which each tree sends a BPDU.
+    pub(super) fn lap(&self) -> Duration {
+        self.hello_time * 5 / 4
+    }
+
+    fn record(&mut self, now: Duration, side: Side, Message { tree, bpdu, .. }: &Message) {
+        self.heard[side as usize] = Some(now);
+        let Some(vector) = bpdu.tree else { return };
+        // Among several trees, the slowest counts.
+        if vector.hello_time >= self.hello_time || now >= self.hello_time_at + self.patience() {
+            (self.hello_time, self.hello_time_at) = (vector.hello_time, now);
+        }
+        self.forward_delay = (bpdu.version == Version::Stp).then_some(vector.forward_delay);
+        if vector.is_designated() {
+            self.speaker = side;
+            self.record_designated(now, side, *tree);
+        }
+    }
+
+    fn record_designated(&mut self, now: Duration, side: Side, tree: TreeId) {
         let Instance { is_near_designated, designated, contested_since } =
-            self.instances.entry(vid).or_default();
+            self.instances.entry(tree).or_default();
         *is_near_designated = side == Side::Near;
         designated[side as usize] = Some(now);
         let both_at =
@@ -90,6 +120,10 @@ impl Tree {
     }
 
     pub(super) fn forget(&mut self, side: Side) {
+        match side {
+            Side::Near => self.near = SwitchPort::default(),
+            Side::Far => self.far = SwitchPort::default(),
+        }
         (self.heard[side as usize], self.disputed_at) = (None, None);
         for instance in self.instances.values_mut() {
             (instance.designated[side as usize], instance.contested_since) = (None, None);
@@ -128,19 +162,16 @@ impl Tree {
 
 #[cfg(test)]
 mod tests {
-    use wire::ethernet::Header;
-
     use super::*;
+    use crate::switch_port::tests::Frame;
 
     #[test]
     fn port_that_has_yielded_the_designated_role_is_not_deaf_after_a_cut() {
-        let frame = crate::transit::tests::bpdu();
-        let bpdu = Bpdu::parse(&frame, &Header::parse(&frame).unwrap()).unwrap();
-        let mut tree = Tree::NEW;
-        tree.record(SECOND, Side::Near, None, &bpdu);
+        let mut tree = Tree::new();
+        tree.record_near(SECOND, &Frame::classic(2).message());
         assert!(tree.is_deaf(20 * SECOND));
 
-        tree.record(2 * SECOND, Side::Far, None, &bpdu);
+        tree.record_delivery(2 * SECOND, &Frame::classic(1).message());
         tree.forget(Side::Far);
 
         assert!(!tree.is_deaf(20 * SECOND));

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use bridge_model::key::ClusterKey;
 use failover::claims::{Claim, Outgoing, Received, Setting, Source};
 use failover::gateway::Event;
-use failover::{probing, transit};
+use failover::trunks;
 
 use crate::data_plane::DataPlane;
 use crate::disk::{Disk, Identity, Write};
@@ -81,10 +81,7 @@ impl DataPlane {
             if let Source::Trunk(trunk, vid) = source
                 && self.gateway.claims().is_current(one)
             {
-                self.probes.prober.handle(io.own, probing::Event::Claim(trunk, *vid, &one.claim));
-                if one.claim.host != self.view.host {
-                    self.tell_transit(io, transit::Event::Claim(trunk));
-                }
+                self.tell_trunks(io, trunks::Event::Claim(trunk, *vid, &one.claim));
             }
         }
         let outgoing = self.gateway.poll_claims(io.own, &received);

@@ -15,20 +15,19 @@ use failover::Host;
 use failover::announce::vids_of_peer;
 use failover::claims::{Run, Setting};
 use failover::gateway::{
-    self, Action, Change, Effect, Event, Gateway, LagHold, NEVER, Peer, Progress, Underlay, Work,
+    self, Action, Change, Effect, Event, Gateway, LagHold, Peer, Progress, Underlay, Work,
 };
 use failover::switchover::{Relay, Step};
-use failover::transit::{self, Drain};
-use failover::{member, probing};
+use failover::transit::{Drain, ReceivedBpdu};
+use failover::{member, trunks};
 
 use crate::claims::ClaimsThread;
 use crate::disk::{Disk, Write};
-use crate::probes::Probes;
 use crate::process::{Io, Output, Task};
 use crate::site::{self, EXTERNAL, INTERFACES, TRUNK, TRUNKS, UNDERLAY, VOTERS};
 use crate::support::MS;
 use crate::traffic::{self, Frame};
-use crate::tree::TransitThread;
+use crate::trunks::TrunkWatch;
 use crate::workers::{Image, Ingress, Workers};
 use crate::world::Surroundings;
 
@@ -41,8 +40,7 @@ pub(crate) struct DataPlane {
     pub(crate) claims: ClaimsThread,
     pub(crate) relay: Relay,
     pub(crate) workers: Workers,
-    pub(crate) probes: Probes,
-    pub(crate) transit: TransitThread,
+    pub(crate) watch: TrunkWatch,
     /// The newest image as compiled, without standby entries applied.
     pub(crate) published: Rc<Image>,
     /// The number of table publications so far. `running` holds the publication number that each worker runs.
@@ -105,15 +103,12 @@ impl DataPlane {
             copies: Vec::new(),
             vids: site::vids(),
         };
-        let mut probes = Probes::new(host, io.now);
-        probes.configure(io.own, Host { topology: &topology, view: &view });
         // Wall clocks may be wrong by any amount.
         let run = Run::new(Duration::from_secs(io.random.below(1000)), io.random.below(u64::MAX));
         let mut gateway = Gateway::new(io.own, run, Host { topology: &topology, view: &view });
         gateway.handle(io.own, Event::Set(Setting::Alone(disk.is_alone)));
         let mut plane = Self {
-            probes,
-            transit: TransitThread::new(io.now + 1),
+            watch: TrunkWatch::new(host, io.now + 1),
             claims: ClaimsThread::new(disk),
             gateway,
             topology,
@@ -139,7 +134,7 @@ impl DataPlane {
             hold: None,
             is_stopping: false,
         };
-        plane.configure_transit(io);
+        plane.configure_trunks(io);
         plane
     }
 
@@ -157,23 +152,18 @@ impl DataPlane {
             }
             Task::Frame(ingress, frame) => {
                 if let Ingress::Trunk(id) = ingress {
-                    // Transit drops no frame, so none is sampled.
-                    let until = if self.has_transit() {
-                        NEVER
-                    } else {
-                        self.workers.forwards_until(frame.vlan)
-                    };
-                    self.probes.record_frame(io.own, id, frame, until);
-                    if id == TRUNK {
-                        self.transit.active.insert(self.workers.vids[frame.vlan]);
-                    }
+                    self.count_frame(io, id, frame);
                 }
                 self.workers.receive(io, ingress, frame);
             }
-            Task::Probe(id, probe) => self.probes.record_probe(io.own, id, probe),
-            Task::Bpdu(id, frame) => self.record_bpdu(io, id, &frame),
-            Task::Hello(hello) => self.tell_transit(io, transit::Event::Hello(*hello)),
-            Task::TrunkReport(report) => self.probes.record_report(io.own, *report),
+            Task::Probe(id, probe) => {
+                self.tell_trunks(io, trunks::Event::Probe(&self.watch.trunk(id), probe))
+            }
+            Task::Bpdu { interface, ref frame, is_relayed } => {
+                self.record_bpdu(io, ReceivedBpdu { interface, frame, is_relayed })
+            }
+            Task::Hello(hello) => self.tell_trunks(io, trunks::Event::Hello(*hello)),
+            Task::TrunkReport(report) => self.tell_trunks(io, trunks::Event::Report(report)),
             Task::Replay => {
                 self.is_replay_due = false;
                 let steps = self.relay.tick(io.own, &self.gateway.at(io.own).leased());
@@ -280,16 +270,24 @@ impl DataPlane {
 
     /// Runs one iteration of the thread that watches the trunks during a compile.
     fn stand_in(&mut self, io: &mut Io<'_>) {
-        let mut is_any_lost = false;
         for (id, link) in self.links().filter(|(_, link)| *link == Link::Down) {
-            is_any_lost |=
-                std::mem::replace(&mut self.view.interfaces[id.index()].link, link) != link;
+            self.view.interfaces[id.index()].link = link;
+            self.tell_trunks(io, trunks::Event::LinkDown(id));
         }
-        if is_any_lost {
-            self.report_links(io);
-            self.configure_transit(io);
+        self.find_lost_lags(io);
+        self.watch_trunks(io);
+    }
+
+    fn find_lost_lags(&mut self, io: &mut Io<'_>) {
+        if !self.is_lag_up() {
+            for lag in Arc::clone(&self.topology).lags.keys() {
+                self.tell_trunks(io, trunks::Event::LagDown(lag));
+            }
         }
-        self.tick_transit(io);
+    }
+
+    fn is_lag_up(&self) -> bool {
+        self.trunks[0] == Link::Up && self.hold.is_none()
     }
 
     fn links(&self) -> impl Iterator<Item = (InterfaceId, Link)> + use<> {
@@ -316,9 +314,8 @@ impl DataPlane {
     fn control(&mut self, io: &mut Io<'_>) {
         let steps = [
             Self::install,
-            Self::follow_transit,
+            Self::follow_trunks,
             Self::follow_leases,
-            Self::follow_probes,
             Self::follow_peers,
             Self::follow_workers,
             Self::follow_links,
@@ -347,7 +344,7 @@ impl DataPlane {
             let me = state.members.by_name(&self.view.host);
             let is_drained = me.is_some_and(|me| state.drained.contains_key(&me.id));
             self.handle(io, Event::Set(Setting::Drained(is_drained)));
-            self.transit.drain = if is_drained { Drain::Drained } else { Drain::None };
+            self.watch.drain = if is_drained { Drain::Drained } else { Drain::None };
             let is_new = !Arc::ptr_eq(&self.topology, &state.topology);
             if is_new {
                 self.topology = Arc::clone(&state.topology);
@@ -368,29 +365,6 @@ impl DataPlane {
     fn follow_leases(&mut self, io: &mut Io<'_>) {
         self.step(io, |_| gateway::Step::Poll);
         self.step(io, |host| gateway::Step::Workers { host, have_emptied_queues: true });
-    }
-
-    fn follow_probes(&mut self, io: &mut Io<'_>) {
-        for action in self.probes.tick(io.own, &self.gateway) {
-            match action {
-                probing::Action::Probe(trunk, probe) => {
-                    io.outputs.push(Output::Probe(site::interface_of(&trunk), probe));
-                }
-                probing::Action::Report(host, report) => {
-                    let to = self.gateway.member(&host);
-                    io.outputs.extend(to.map(|to| Output::TrunkReport(to, Box::new(report))));
-                }
-                probing::Action::Withdrawn(probing::Withdrawn { trunks, vids }) => {
-                    io.outputs.push(Output::Note(format!("withdraws {trunks:?}, {vids:?}")));
-                    io.outputs.extend((trunks.len() + vids.len() > 0).then_some(Output::Withdrawn));
-                    (self.view.withdrawn_trunks, self.view.withdrawn_vids) = (trunks, vids);
-                    self.report_links(io);
-                    self.compile(io, Vec::new());
-                }
-                probing::Action::Faults(faults) => self.handle(io, Event::TrunkFaults(faults)),
-                probing::Action::Announce(vids) => self.handle(io, Event::Rerouted(vids)),
-            }
-        }
     }
 
     fn follow_peers(&mut self, io: &mut Io<'_>) {
@@ -414,8 +388,7 @@ impl DataPlane {
     }
 
     fn follow_links(&mut self, io: &mut Io<'_>) {
-        let is_lag_up = self.trunks[0] == Link::Up && self.hold.is_none();
-        let lags_up = self.topology.lags.keys().filter(|_| is_lag_up).cloned().collect();
+        let lags_up = self.topology.lags.keys().filter(|_| self.is_lag_up()).cloned().collect();
         let mut has_changed = self.view.lags_up != lags_up;
         self.view.lags_up = lags_up;
         for (id, link) in self.links() {
@@ -443,8 +416,8 @@ impl DataPlane {
         self.published = image(&self.topology, &self.view, epoch, numbering);
         self.is_quiescent = false;
         self.handle_with_host(io, |host| Event::Publishing(epoch, host));
-        self.configure_transit(io);
-        self.probes.configure(io.own, Host { topology: &self.topology, view: &self.view });
+        self.configure_trunks(io);
+        self.find_lost_lags(io);
         self.send(io, &self.gateway.failed_over());
         self.wake_takeover(io);
         self.relay.set_timing(self.gateway.timing());
@@ -509,7 +482,7 @@ impl DataPlane {
         self.perform_effects(io);
     }
 
-    fn report_links(&mut self, io: &mut Io<'_>) {
+    pub(crate) fn report_links(&mut self, io: &mut Io<'_>) {
         self.gateway
             .handle(io.own, Event::Links(Host { topology: &self.topology, view: &self.view }));
         self.perform_effects(io);

@@ -1,5 +1,4 @@
-//! Everything that the checks of gaps and status let pass, each with its reason. The classes with two switches list
-//! theirs in `tree::checks`.
+//! Everything that the checks of gaps and status let pass, each with its reason.
 
 use crate::cluster::ORIGINAL;
 use crate::faults::{Class, Expectation, Kind, OF_A_PORT, SILENT};
@@ -79,11 +78,7 @@ impl World {
                 gateways().any(is_cut_off) && !gateways().any(|one| self.has_underlay(one)),
                 "an underlay that is silent for all gateways looks like peers that are off",
             ),
-            (
-                has_no_path
-                    && gateways().any(|one| is_cut_off(one) && self.failure(one, true).is_some()),
-                "the last gateway still serves its own VMs, and is FAILED for its tunnels",
-            ),
+            self.last_gateway_has_failed(vlan),
             (
                 !gateways().any(is_cut_off) && !self.is_probed(),
                 "continuity checks need a second trunk, and the underlay for their reports",
@@ -95,6 +90,31 @@ impl World {
             (
                 has_no_path && is_last_port,
                 "once the other ports have taken the blame, a dead one looks like an idle network",
+            ),
+        ])
+    }
+
+    pub(crate) fn last_gateway_has_failed(&self, vlan: usize) -> (bool, &'static str) {
+        let gateways = || self.plan.layout.gateways();
+        let has_failed = |one| {
+            self.forwards(one, vlan) && !self.has_underlay(one) && self.failure(one, true).is_some()
+        };
+        (
+            !gateways().any(|one| self.has_path(one, vlan)) && gateways().any(has_failed),
+            "the last gateway still serves its own VMs, and is FAILED for its tunnels",
+        )
+    }
+
+    /// Why neither traffic nor status is judged for a VLAN on two switches.
+    pub(crate) fn tree_excuse(&self, vlan: usize) -> Excuse {
+        first([
+            (
+                self.tree_is_misled(vlan),
+                "no BPDU goes towards the root, so the tree keeps such a path, as it would a plain cable",
+            ),
+            (
+                self.open_trunk_is_mute(vlan),
+                "no other trunk can miss its frames, and status warns of a pseudowire without LACP",
             ),
         ])
     }

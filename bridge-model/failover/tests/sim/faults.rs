@@ -56,7 +56,7 @@ pub(crate) enum Class {
     Three,
     /// Two of three gateways are drained in a row.
     TwoDrains,
-    /// One switch port passes nothing, both ways or one way.
+    /// One switch port passes nothing, both ways or one way, while some hosts are in a long compile.
     Silent,
     /// A silent switch port in an idle network, where only a third trunk can identify the port.
     SilentAndQuiet,
@@ -148,6 +148,8 @@ pub(crate) enum Class {
     AfterRepair,
     /// Each direction of each link fails, and each voter restarts, on its own. Only safety is checked.
     Links,
+    /// A gateway of a pseudowire stops, and the switch ports run bridge assurance or loop guard.
+    Guarded,
 }
 
 /// The gateways expected to forward at the end of a run, among those that run, have a trunk and are not drained.
@@ -211,7 +213,7 @@ impl Class {
             Self::AfterRepair => &[Layout::Pair, Layout::Pair, Layout::Mlag, Layout::Stp],
             Self::TwoDrains => &[Layout::Trio],
             Self::Ring | Self::RingThree => &[Layout::Ring],
-            Self::Span | Self::SpanThree => &[Layout::Span],
+            Self::Span | Self::SpanThree | Self::Guarded => &[Layout::Span],
             _ if self.has_probes() => &[Layout::Pair, Layout::Pair, Layout::Trio],
             _ => &[Layout::Pair],
         }
@@ -374,6 +376,7 @@ impl Plan {
     pub(crate) fn changes(&self, random: &mut Random) -> Vec<(u64, u64)> {
         match self.class {
             Class::WhileCompiling => vec![(self.ready() - MS, self.scaled(900))],
+            Class::Silent if random.below(2) == 0 => vec![(self.ready() - MS, self.scaled(900))],
             Class::TwoAmidChanges => {
                 let begins = self.faults.iter().flat_map(|fault| {
                     (0..10).map(|step| fault.begin + self.scaled(40 * step) - 5 * MS)

@@ -19,9 +19,10 @@ pub(crate) enum Bound {
     MissingVlan,
     SecondEvent,
     SpanningTree,
+    ReturningPseudowire,
 }
 
-const ROWS: [&str; 9] = [
+const ROWS: [&str; 10] = [
     "hand-over",
     "takeover",
     "takeover without a witness",
@@ -31,6 +32,7 @@ const ROWS: [&str; 9] = [
     "missing VLAN",
     "second event",
     "spanning tree",
+    "returning pseudowire",
 ];
 
 impl Bound {

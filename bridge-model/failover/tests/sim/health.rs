@@ -61,7 +61,9 @@ impl World {
             .filter_map(|(holds, reason, subject)| holds.then_some((reason, subject)))
             .collect();
         let coverage = &process.status.coverage;
-        raised.extend(plane.probes.prober.problems().iter().map(|(_, it)| (it.reason(), of_trunk)));
+        raised.extend(
+            plane.watch.machine.prober().problems().iter().map(|(_, it)| (it.reason(), of_trunk)),
+        );
         raised.extend(
             coverage.conditions().iter().map(|it| (it.reason, Subject::GatewayBridge("gw"))),
         );

@@ -62,6 +62,8 @@ mod traffic;
 #[cfg(test)]
 mod tree;
 #[cfg(test)]
+mod trunks;
+#[cfg(test)]
 mod workers;
 #[cfg(test)]
 mod world;

@@ -1,82 +1,13 @@
-//! Models the control thread's part in trunk probing, and the frames that a faulty switch port passes.
-
-use std::collections::BTreeMap;
-use std::time::Duration;
-
-use bridge_model::types::{InterfaceId, Name, VlanId};
-use failover::Host;
-use failover::gateway::Gateway;
-use failover::probing::{Action, Counters, Event, Origin, Probe, Prober, Report, Sighting};
+//! Models the frames that a faulty switch port passes.
 
 use crate::faults::Kind;
 use crate::site::{self, VOTERS};
 use crate::support::MS;
-use crate::traffic::{self, BROADCAST, FABRIC, Frame, SERVER};
+use crate::traffic::{self, BROADCAST};
 use crate::world::{SimEvent, World};
 
 /// The index of the VLAN that [`Kind::Pruned`] removes from a switch port.
 pub(crate) const PRUNED: usize = 1;
-
-#[derive(Debug)]
-pub(crate) struct Probes {
-    pub(crate) prober: Prober,
-    trunks: BTreeMap<InterfaceId, (Name, Counters)>,
-    vids: [VlanId; 2],
-}
-
-impl Probes {
-    pub(crate) fn new(host: usize, run: u64) -> Self {
-        Self {
-            prober: Prober::new(site::name(host), run),
-            trunks: site::TRUNKS
-                .map(|id| (id, (site::trunk_on(host, id), Counters::default())))
-                .into(),
-            vids: site::vids(),
-        }
-    }
-
-    pub(crate) fn configure(&mut self, now: Duration, host: Host<'_>) {
-        self.prober.handle(now, Event::Configured(host));
-    }
-
-    pub(crate) fn record_probe(&mut self, now: Duration, id: InterfaceId, probe: Probe) {
-        self.prober.handle(now, Event::Probe(&self.trunks[&id].0, probe));
-    }
-
-    pub(crate) fn record_report(&mut self, now: Duration, report: Report) {
-        self.prober.handle(now, Event::Report(report));
-    }
-
-    /// Counts a data frame. Only frames of a VLAN that the trunk does not forward are sampled with their addresses.
-    pub(crate) fn record_frame(
-        &mut self,
-        now: Duration,
-        id: InterfaceId,
-        frame: Frame,
-        forwards_until: Duration,
-    ) {
-        let Some((trunk, counters)) = self.trunks.get_mut(&id) else { return };
-        counters.data += 1;
-        if self.prober.is_in_doubt(trunk) {
-            let origin = match (frame.source, frame.destination) {
-                _ if now < forwards_until => Origin::Unknown,
-                (SERVER, BROADCAST) => Origin::PhysicalFlood,
-                (source, _) if traffic::location(source) != FABRIC => Origin::Overlay,
-                _ => Origin::Unknown,
-            };
-            let sighting = Sighting { vid: self.vids[frame.vlan], origin };
-            self.prober.handle(now, Event::Frame(trunk, sighting));
-        }
-    }
-
-    pub(crate) fn tick(&mut self, now: Duration, gateway: &Gateway) -> Vec<Action> {
-        if !self.prober.is_due(now) {
-            return Vec::new();
-        }
-        let readings = gateway.readings(&self.prober, self.trunks.values().cloned().collect());
-        self.prober.handle(now, Event::Round(&readings))
-    }
-}
 
 impl World {
     /// Whether the switch accepts frames from the host on `port`.
@@ -119,10 +50,10 @@ impl World {
         vlan != PRUNED || !self.has(port, &[Kind::Pruned, one_way])
     }
 
-    /// The conditions that trunk probes raise on a host.
+    /// The conditions that the trunk watch raises on a host.
     pub(crate) fn probe_reasons(&self, host: usize) -> Vec<&'static str> {
-        let plane = self.data_plane(host);
-        let problems = plane.into_iter().flat_map(|plane| plane.probes.prober.problems());
+        let (plane, now) = (self.data_plane(host), self.hosts[host].clock.read(self.now));
+        let problems = plane.into_iter().flat_map(|plane| plane.watch.machine.problems(now));
         problems.map(|(_, problem)| problem.reason().word()).collect()
     }
 }

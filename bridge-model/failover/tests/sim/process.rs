@@ -54,7 +54,11 @@ pub(crate) enum Task {
     Replay,
     Frame(Ingress, Frame),
     Probe(InterfaceId, Probe),
-    Bpdu(InterfaceId, Vec<u8>),
+    Bpdu {
+        interface: InterfaceId,
+        frame: Vec<u8>,
+        is_relayed: bool,
+    },
     Hello(Box<Hello>),
     TrunkReport(Box<Report>),
     /// An iteration of the claims thread.
@@ -89,6 +93,7 @@ pub(crate) enum Output {
     ToMember(member::Event),
     Trunk(InterfaceId, Frame),
     Probe(InterfaceId, Probe),
+    Bpdu(InterfaceId, Vec<u8>),
     /// Trunk probes have withdrawn the host's trunk.
     Withdrawn,
     /// A topology change has flushed the MACs on the host's trunks, so MAC sync withdraws them.

@@ -46,8 +46,7 @@ impl DataPlane {
             stalled: &[],
             is_cut_off: self.gateway.is_cut_off() || self.gateway.is_underlay_silent(),
         };
-        let mut continuity = self.probes.prober.continuity();
-        self.transit.machine.add_continuity(now, &mut continuity);
+        let continuity = self.watch.machine.continuity(now);
         let trunks = plane.trunks(&continuity, |slot| {
             self.workers.deadlines.get(slot).is_none_or(|end| now < *end)
         });

@@ -358,6 +358,7 @@ impl World {
             Output::Probe(id, probe) if self.plan.tree.is_some() => {
                 self.leave_host(host, id, Payload::Probe(probe));
             }
+            Output::Bpdu(id, frame) => self.send_bpdu(host, id, &frame),
             Output::Trunk(_, frame) if self.has_trunk(host) => {
                 self.transmit(SimEvent::Switch(host, frame));
             }

@@ -384,10 +384,8 @@ impl ProtocolHandle {
         self.orders.put(Order::Probe(frames));
     }
 
-    /// Returns a function that does the same as [`Self::probe`], for use on another thread.
-    pub fn prober(&self) -> impl Fn(Vec<Outgoing>) + Send + use<> {
-        let orders = Arc::clone(&self.orders);
-        move |frames| orders.put(Order::Probe(frames))
+    pub fn frame_sender(&self) -> FrameSender {
+        FrameSender(Arc::clone(&self.orders))
     }
 
     /// Sends frames as they are, each by exactly its interface, even a LAG member that carries no data. Does not wait.
@@ -401,6 +399,18 @@ impl ProtocolHandle {
         if let Some(thread) = self.thread.take() {
             // The join fails only if the thread panicked, and then there is nothing left to stop.
             let _ = thread.join();
+        }
+    }
+}
+
+/// Lets another thread do what [`ProtocolHandle::probe`] does.
+#[derive(Debug)]
+pub struct FrameSender(Arc<Orders>);
+
+impl FrameSender {
+    pub fn send(&self, frames: Vec<Outgoing>) {
+        if !frames.is_empty() {
+            self.0.put(Order::Probe(frames));
         }
     }
 }

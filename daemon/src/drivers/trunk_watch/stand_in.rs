@@ -31,8 +31,10 @@ impl StandIn {
             std::thread::Builder::new().name("sluice-trunks".to_owned()).spawn(move || {
                 while stop.recv_timeout(INTERVAL) == Err(RecvTimeoutError::Timeout) {
                     let mut watch = watch.lock();
-                    if watch.shared.now() >= watch.served_at + INTERVAL {
-                        if watch.find_lost_links() {
+                    let now = watch.shared.now();
+                    if now >= watch.served_at + INTERVAL {
+                        watch.find_lost_lags(now);
+                        if watch.find_lost_links(now) {
                             notify_links();
                         }
                         watch.follow_trunks();

@@ -9,6 +9,7 @@ use rtrb::Producer;
 
 use super::egress::{Egress, Origin};
 use super::parse::Control;
+use super::pseudowire::gated_action;
 use super::rewrite::fits;
 use crate::events::{self, PuntFrame};
 use crate::frame::{Frame, Io};
@@ -57,7 +58,8 @@ impl Punt {
         if !self.admit(origin) {
             return egress.drop(io, frame, DropReason::BpduRateLimit, origin);
         }
-        match control.action {
+        let gated = |image| gated_action(image, origin.interface, control.action, origin.now);
+        match egress.pseudowires.image.as_deref().map_or(control.action, gated) {
             ReservedAction::Drop(reason) => egress.drop(io, frame, reason, origin),
             ReservedAction::Consume(reason) => {
                 if self.push(&frame, reason, false, origin) {

@@ -181,7 +181,12 @@ fn pw3_the_gate_of_either_host_holds_in_both_directions() {
                 [(bpdu(), bpdus), (pvst("S").tag(20), bpdus), (frame("S", "*").tag(20), data)]
             {
                 for from in [WEST, EAST] {
-                    assert_eq!(hosts.exits(from, &one).len(), usize::from(until > HZ));
+                    // The receiving host punts a BPDU, and so neither sends nor drops it.
+                    let is_punted = data == HZ && from == [EAST, WEST][host];
+                    assert_eq!(
+                        hosts.exits(from, &one).len(),
+                        usize::from(until > HZ && !is_punted)
+                    );
                     assert_eq!(hosts.dropped == [DropReason::PseudowireDown], until == HZ);
                 }
             }

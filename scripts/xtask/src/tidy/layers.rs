@@ -42,7 +42,7 @@ const FWD: Layers = &[
 ];
 
 const FAILOVER: Layers = &[
-    &["host", "timing", "vids"],
+    &["host", "switch_port", "timing", "vids"],
     &["heartbeat", "switchover"],
     // One layer, because the lease thread owns all three.
     &["lease", "member", "paths"],
@@ -51,6 +51,7 @@ const FAILOVER: Layers = &[
     &["gateway", "spof"],
     &["announce", "coverage"],
     &["readiness", "rebalance", "transit"],
+    &["trunks"],
 ];
 
 const CRATES: &[(&str, Layers)] = &[

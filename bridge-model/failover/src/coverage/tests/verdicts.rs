@@ -183,6 +183,7 @@ fn probes_decide_whether_a_forwarder_or_a_backup_counts() {
     for (state, words) in [
         (LegState::Missing, "is down: the switch port of ta does not carry it"),
         (LegState::Silent, "is down: the switch port of ta passes nothing"),
+        (LegState::Converging, "may be down: spanning tree is still opening a path for it"),
         (LegState::TreeBlocked, "is down: spanning tree has not opened the switch port of ta"),
         (LegState::Doubtful, "may be down: probes are lost between ta and another trunk"),
     ] {

@@ -42,7 +42,7 @@ impl World {
 
     pub(super) fn has_carrier(&self, switch: usize, port: usize) -> bool {
         let end = self.data_plane(port).zip(self.interface_to(switch, port));
-        self.is_plugged(switch, port) && end.is_none_or(|(plane, id)| !plane.transit.is_bounced(id))
+        self.is_plugged(switch, port) && end.is_none_or(|(plane, id)| !plane.watch.is_bounced(id))
     }
 
     /// The carrier on each of a host's [`TRUNKS`], in any layout.
@@ -74,7 +74,7 @@ impl World {
         !self.has(host, &[Kind::StalledWorkers])
             && self
                 .data_plane(host)
-                .is_some_and(|plane| plane.transit.passes(own, interface, payload))
+                .is_some_and(|plane| plane.watch.passes(own, interface, payload))
     }
 
     pub(crate) fn leave_host(&mut self, host: usize, interface: InterfaceId, payload: Payload) {
@@ -118,20 +118,29 @@ impl World {
         };
         let vid = match bpdu {
             BpduFrame::Single(tree, _) if self.setup().is_per_vlan => Some(site::vids()[tree]),
+            BpduFrame::Foreign { .. } => Some(site::vids()[0]),
             _ => None,
         };
         let action = if vid.is_some() { table.pvst } else { table.link_local[0] };
-        for to in table.relay.iter().filter(|_| matches!(action, ReservedAction::Relay(_))) {
+        let own = self.hosts[host].clock.read(self.now);
+        let is_relayed = matches!(action, ReservedAction::Relay(_))
+            && self.data_plane(host).unwrap().watch.relays(own, interface);
+        for to in table.relay.iter().filter(|_| is_relayed) {
             if vid.is_none_or(|vid| to.vids.contains(vid)) {
                 self.leave_host(host, to.interface, Payload::Bpdu(bpdu));
             }
         }
         if matches!(action, ReservedAction::Relay(Some(_)) | ReservedAction::Consume(_)) {
-            self.run_task(
-                host,
-                None,
-                Task::Bpdu(interface, bpdu.to_bytes(self.setup().version, vid)),
-            );
+            let forms = [bpdu, bpdu.with_topology_change()]
+                .map(|it| (it.to_bytes(self.setup().version, vid), it));
+            let frame = forms[0].0.clone();
+            self.switches.punted.extend(forms);
+            self.run_task(host, None, Task::Bpdu { interface, frame, is_relayed });
         }
+    }
+
+    /// Sends a BPDU that was punted before.
+    pub(crate) fn send_bpdu(&mut self, host: usize, interface: InterfaceId, frame: &[u8]) {
+        self.leave_host(host, interface, Payload::Bpdu(self.switches.punted[frame]));
     }
 }

@@ -5,7 +5,7 @@ use failover::coverage::{LegState, VlanState};
 use super::faults::STATUS_LAG;
 use super::protocol::{HELLO, State};
 use super::switches::EDGE;
-use super::{DIRECT, Payload, SERVERS};
+use super::{DIRECT, Payload, SERVERS, pseudowire};
 use crate::checks::{Verdict, describe, has_arrived, no_two_hosts_forward_one_vlan};
 use crate::classes::run_seeds;
 use crate::faults::{Class, Kind};
@@ -15,7 +15,7 @@ use crate::traffic::{self, BROADCAST, Sent};
 use crate::world::World;
 
 /// The host that has only VMs.
-const COMPUTE: usize = HOSTS - 1;
+pub(super) const COMPUTE: usize = HOSTS - 1;
 const LOCATIONS: [usize; 3] = [SERVERS[0], SERVERS[1], COMPUTE];
 
 impl World {
@@ -23,7 +23,7 @@ impl World {
         match SERVERS.iter().position(|at| *at == traffic::location(source)) {
             Some(switch) => {
                 let frame = self.ledger.number(self.now, vlan, source, destination);
-                self.reach_switch(switch, EDGE, &Payload::Data(frame));
+                self.reach_switch(switch, EDGE, Payload::Data(frame));
             }
             None => self.send(vlan, source, destination),
         }
@@ -38,7 +38,7 @@ impl World {
     }
 
     /// Sends to each end host of two locations from the other location, and describes a frame that is lost.
-    fn loss(&mut self, vlan: usize, [one, other]: [usize; 2]) -> Option<String> {
+    pub(super) fn loss(&mut self, vlan: usize, [one, other]: [usize; 2]) -> Option<String> {
         let first = self.ledger.0.len();
         for (from, to) in [(one, other), (other, one)] {
             traffic::vms(to).for_each(|mac| self.speak(vlan, traffic::vms(from).start, mac));
@@ -70,8 +70,8 @@ impl World {
         })
     }
 
-    /// A known hole: while the tree blocks the other end of a pseudowire, no trunk can miss what this one fails to send.
-    fn open_trunk_is_mute(&self, vlan: usize) -> bool {
+    /// Whether one trunk of a pseudowire cannot send while the tree blocks the other.
+    pub(crate) fn open_trunk_is_mute(&self, vlan: usize) -> bool {
         let is_mute = |at: usize| self.hosts[at].faults == [Kind::CableTo(at)];
         self.plan.layout == Layout::Span
             && (0..2).any(|at| {
@@ -79,9 +79,8 @@ impl World {
             })
     }
 
-    /// Whether the tree's path between the switches has lost the direction towards the root. No BPDU goes that way, so
-    /// the tree keeps the path, as it would a plain cable.
-    fn tree_is_misled(&self, vlan: usize) -> bool {
+    /// Whether the tree's path between the switches has lost the direction towards the root.
+    pub(crate) fn tree_is_misled(&self, vlan: usize) -> bool {
         let root = self.setup().root ^ (vlan & usize::from(self.setup().is_per_vlan));
         let is_open = |port| self.switches.state(1 - root, port, vlan) == State::Forwarding;
         (0..=DIRECT).any(|port| {
@@ -94,7 +93,7 @@ impl World {
     }
 }
 
-fn traffic_passes(world: &mut World, vlan: usize) -> Verdict {
+pub(super) fn traffic_passes(world: &mut World, vlan: usize) -> Verdict {
     let is_joined = world.switches_have_a_path();
     let across = world.loss(vlan, SERVERS).filter(|_| is_joined);
     let [one, other] = SERVERS.map(|servers| world.loss(vlan, [servers, COMPUTE]));
@@ -151,15 +150,16 @@ fn no_frame_loops_or_arrives_twice(world: &World) -> Verdict {
             .iter()
             .filter(|one| matches!(one.kind, Kind::CableFrom(_) | Kind::CableTo(_)))
     };
+    let is_rejoined = |at: &u64| {
+        silent().filter_map(|one| one.end).any(|end| (end - MS..end + HELLO + 30 * MS).contains(at))
+    };
+    if let Some(at) = world.switches.foreign_loops.iter().find(|at| !is_rejoined(at)) {
+        return Err(format!("loop: the PVST+ frame of a third switch, at {} ms", at / MS));
+    }
     for sent @ Sent { at, copies, .. } in &world.ledger.0 {
-        let is_rejoined = || {
-            silent()
-                .filter_map(|one| one.end)
-                .any(|end| (end - MS..end + HELLO + 30 * MS).contains(at))
-        };
         match copies.iter().max().unwrap() {
             0 | 1 => {}
-            _ if is_rejoined() => {}
+            _ if is_rejoined(at) => {}
             // RSTP opens a port so fast that a frame under way may take both the old path and the new.
             2 if world.switches.openings.iter().any(|opened| opened.abs_diff(*at) < MS) => {}
             2 => return Err(format!("duplicate: {}", describe(sent))),
@@ -175,9 +175,9 @@ fn check_period(world: &mut World, period: std::ops::Range<u64>, status_from: u6
         world.run_until(at);
         no_frame_loops_or_arrives_twice(world)?;
         for vlan in 0..2 {
-            if !world.tree_is_misled(vlan) && !world.open_trunk_is_mute(vlan) {
+            if world.tree_excuse(vlan).is_none() {
                 traffic_passes(world, vlan)?;
-                if world.now >= status_from {
+                if world.now >= status_from && !world.last_gateway_has_failed(vlan).0 {
                     status_is_true(world, vlan)?;
                 }
             }
@@ -195,12 +195,16 @@ fn check(class: Class) {
         let before = |change| change - 100 * MS;
         check_period(world, before(first.begin)..first.begin, u64::MAX)?;
         let mut settled = world.plan.last_change() + limit;
-        if matches!(class, Class::Ring | Class::Span) {
+        if class == Class::Guarded {
+            pseudowire::guard_is_named(world)?;
+        } else if matches!(class, Class::Ring | Class::Span) {
+            pseudowire::closed_port_is_reported(world, first.begin + limit)?;
             check_period(
                 world,
                 first.begin + limit..before(first.end.unwrap()),
                 first.begin + STATUS_LAG,
             )?;
+            pseudowire::repair_costs_no_time_of_the_tree(world, settled)?;
         } else {
             settled += limit;
         }
@@ -226,4 +230,9 @@ fn r4_tree_through_a_pseudowire_survives_any_fault() {
 #[test]
 fn r4_tree_through_a_pseudowire_survives_three_faults() {
     check(Class::SpanThree);
+}
+
+#[test]
+fn r4_guard_on_a_switch_port_is_named_and_outlasts_no_repair() {
+    check(Class::Guarded);
 }

@@ -1,6 +1,6 @@
 //! Draws the trees and the faults of a run.
 
-use super::protocol::Version;
+use super::protocol::{FORWARD_DELAY, Guard, Habits, Version};
 use super::{DIRECT, Setup};
 use crate::faults::{Class, Expectation, Fault, Kind, Plan};
 use crate::gaps::Bound;
@@ -15,21 +15,46 @@ impl Plan {
     pub(super) fn tree_limit(&self) -> u64 {
         self.tree.unwrap().version.recovery() + self.scaled(Bound::SpanningTree.ms())
     }
+
+    /// The time after a fault by which status names a guard: the port has had its time to open, and as long again.
+    pub(super) fn guard_named(&self) -> u64 {
+        self.tree_limit() + self.tree.unwrap().version.recovery()
+    }
 }
 
 pub(crate) fn write_faults(plan: &mut Plan, seed: u64, random: &mut Random) {
-    let version = random.pick(&[Version::Classic, Version::Rapid]);
+    let is_guarded = plan.class == Class::Guarded;
+    let version =
+        if is_guarded { Version::Rapid } else { random.pick(&[Version::Classic, Version::Rapid]) };
+    let is_mstp = seed % 6 == 1 && version == Version::Rapid;
+    let mut vendor = Random::new(seed);
+    let habits = Habits {
+        has_auto_edge: version == Version::Rapid && vendor.below(2) == 0,
+        alternate_agrees: is_mstp || is_guarded || vendor.below(2) == 0,
+        guard: is_guarded
+            .then(|| vendor.pick(&[Guard::BridgeAssurance, Guard::Loop, Guard::SilentLoop])),
+    };
     plan.tree = Some(Setup {
         version,
+        habits,
         root: random.pick(&[0, 1]),
         is_per_vlan: seed % 3 == 1,
-        is_mstp: seed % 6 == 1 && version == Version::Rapid,
+        is_mstp,
         // With the last costs the tree prefers the gateways to the direct cable.
         costs: random.pick(&[[2, 3, 1], [3, 2, 1], [1, 2, 3]]),
     });
     plan.has_probes = random.below(3) == 0;
     let (limit, is_single) = (plan.tree_limit(), matches!(plan.class, Class::Ring | Class::Span));
     let mut begin = plan.ready() + limit + random.below(1000 * MS);
+    if is_guarded {
+        let (kind, host) = (random.pick(&[Kind::Crash, Kind::Stop]), random.pick(&[0, 1]));
+        return plan.faults.push(Fault {
+            kind,
+            host,
+            begin,
+            end: Some(begin + plan.guard_named() + FORWARD_DELAY),
+        });
+    }
     for _ in 0..if is_single { 1 } else { 3 } {
         let longest = random.pick(&[400 * MS, 3000 * MS, limit]);
         let lasts = if is_single { limit + longest } else { random.between(30 * MS, longest) };
@@ -38,6 +63,12 @@ pub(crate) fn write_faults(plan: &mut Plan, seed: u64, random: &mut Random) {
         let end = (!stays).then_some(begin + lasts);
         plan.faults.extend(drawn.into_iter().map(|(kind, host)| Fault { kind, host, begin, end }));
         begin += random.below(longest);
+    }
+    // A port that hears nothing opens as an edge port before any dispute, so a plain one-way cable loops too.
+    if let [Fault { kind: Kind::CableFrom(_) | Kind::CableTo(_), .. }] = plan.faults[..]
+        && plan.layout == Layout::Ring
+    {
+        plan.tree.as_mut().unwrap().habits.has_auto_edge = false;
     }
     // Without a witness, nobody takes over from a gateway that falls silent.
     if !plan.has(&[Kind::Crash, Kind::Pause]) && is_single && random.below(3) == 0 {

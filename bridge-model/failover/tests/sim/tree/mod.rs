@@ -6,8 +6,8 @@ mod cables;
 mod checks;
 mod faults;
 mod protocol;
+mod pseudowire;
 mod switches;
-mod transit;
 
 use std::rc::Rc;
 
@@ -17,7 +17,6 @@ use failover::probing::Probe;
 pub(crate) use self::faults::write_faults;
 use self::protocol::BpduFrame;
 pub(crate) use self::switches::{Setup, Switches};
-pub(crate) use self::transit::TransitThread;
 use crate::site::WITNESS;
 use crate::traffic::{FABRIC, Frame};
 use crate::world::World;
@@ -52,7 +51,7 @@ impl World {
                 self.tick_switches();
                 self.chatter();
             }
-            Event::AtSwitch(switch, port, payload) => self.reach_switch(switch, port, &payload),
+            Event::AtSwitch(switch, port, payload) => self.reach_switch(switch, port, payload),
             Event::AtHost(host, interface, payload) => self.reach_host(host, interface, payload),
         }
     }

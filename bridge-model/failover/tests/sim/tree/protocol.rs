@@ -1,15 +1,18 @@
 //! One spanning tree on one switch: IEEE 802.1D, with or without the rapid transitions of RSTP.
 //!
-//! A topology change flushes at once in both versions, and no port becomes an edge port by itself.
+//! A topology change flushes at once in both versions. [`Habits`] has the ways in which real switches differ.
 
 use bridge_model::types::VlanId;
 
+use super::DIRECT;
 use crate::support::MS;
 
 /// The ports that lead to other switches.
 pub(crate) const PORTS: usize = 3;
 pub(crate) const HELLO: u64 = 1000 * MS;
-const FORWARD_DELAY: u64 = 2000 * MS;
+pub(crate) const FORWARD_DELAY: u64 = 2000 * MS;
+/// The time without a BPDU after which a proposing port takes itself for an edge port.
+const EDGE_DELAY: u64 = 3 * HELLO / 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Version {
@@ -29,6 +32,26 @@ impl Version {
     pub(crate) const fn recovery(self) -> u64 {
         self.max_age() + 2 * FORWARD_DELAY
     }
+}
+
+/// The guard on the ports that lead to gateways. Any BPDU or a new link ends its block.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Guard {
+    /// A port sends BPDUs in every role, and blocks when it gets none.
+    BridgeAssurance,
+    /// A root or alternate port blocks when its BPDUs cease, and proposes for ever.
+    Loop,
+    /// Like `Loop`, but the port stays silent.
+    SilentLoop,
+}
+
+/// The behaviour of a rapid switch, where vendors or their defaults differ.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Habits {
+    pub(crate) has_auto_edge: bool,
+    /// An alternate port sends agreements, as the standard asks. Open vSwitch's does not.
+    pub(crate) alternate_agrees: bool,
+    pub(crate) guard: Option<Guard>,
 }
 
 /// A priority vector. The lowest is the best.
@@ -73,9 +96,20 @@ pub(crate) enum BpduFrame {
     Single(usize, Bpdu),
     /// MSTP sends the common tree and the instance together, whichever has news.
     Multiple([Bpdu; 2]),
+    /// The PVST+ frame of a third switch, which is data to these two, and the switches that it has passed.
+    Foreign { hops: u8 },
 }
 
 impl BpduFrame {
+    pub(crate) fn with_topology_change(self) -> Self {
+        let changed = |bpdu| Bpdu { has_changed: true, ..bpdu };
+        match self {
+            Self::Single(tree, bpdu) => Self::Single(tree, changed(bpdu)),
+            Self::Multiple(bpdus) => Self::Multiple(bpdus.map(changed)),
+            Self::Foreign { .. } => self,
+        }
+    }
+
     /// Encodes the frame, with a `vid` as PVST+.
     pub(crate) fn to_bytes(self, version: Version, vid: Option<VlanId>) -> Vec<u8> {
         let message = match self {
@@ -83,13 +117,19 @@ impl BpduFrame {
             Self::Multiple([common, instance]) => {
                 let mut message = common.message(version);
                 message[2] = 3;
-                // The length of the region's 64 bytes and one record. Of these, a gateway reads only the flags.
+                // The length of the region's 64 bytes and one record. The record has only flags and a path cost.
                 message.extend([0, 80].into_iter().chain([0; 64]));
-                message.extend([instance.message(version)[4]].into_iter().chain([0; 15]));
+                message.extend([instance.message(version)[4]].into_iter().chain([0; 8]));
+                message.extend(instance.vector.cost.to_be_bytes().into_iter().chain([0; 3]));
                 message
             }
+            Self::Foreign { hops } => {
+                let vector = Vector { root: 9, cost: hops.into(), bridge: 9, port: 0 };
+                let (role, state) = (Role::Designated, State::Forwarding);
+                Bpdu { vector, role, state, has_changed: false }.message(Version::Rapid)
+            }
         };
-        let source = [2, 0, 0, 0, 1, 0];
+        let source = [2, 0, 0, 0, 1, matches!(self, Self::Foreign { .. }).into()];
         let len = u8::try_from(message.len()).unwrap();
         match vid.map(|vid| vid.get().to_be_bytes()) {
             None => {
@@ -136,6 +176,7 @@ impl Bpdu {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Port {
     pub(crate) role: Role,
     pub(crate) state: State,
@@ -143,6 +184,10 @@ pub(crate) struct Port {
     since: u64,
     /// The vector of the designated port at the far end, and when it expires.
     heard: Option<(Vector, u64)>,
+    /// When the port got its link or its last BPDU.
+    received_at: u64,
+    is_edge: bool,
+    pub(crate) is_guarded: bool,
     next_hello: u64,
     must_answer: bool,
     /// The port signals a topology change until then.
@@ -154,14 +199,15 @@ pub(crate) struct Port {
 #[derive(Debug)]
 pub(crate) struct Instance {
     version: Version,
+    habits: Habits,
     bridge: u64,
     costs: [u32; PORTS],
     pub(crate) ports: [Port; PORTS],
 }
 
 impl Instance {
-    pub(crate) fn new(version: Version, bridge: u64, costs: [u32; PORTS]) -> Self {
-        Self { version, bridge, costs, ports: Default::default() }
+    pub(crate) fn new(version: Version, habits: Habits, bridge: u64, costs: [u32; PORTS]) -> Self {
+        Self { version, habits, bridge, costs, ports: Default::default() }
     }
 
     /// Returns the best path to a better bridge, and the root port.
@@ -182,13 +228,16 @@ impl Instance {
     pub(crate) fn receive(&mut self, now: u64, at: usize, bpdu: Bpdu) {
         let (offer, is_rapid) = (self.offer(at), self.version == Version::Rapid);
         let port = &mut self.ports[at];
+        (port.received_at, port.is_guarded) = (now, false);
         match (bpdu.role, port.role) {
             (Role::Designated, _) if bpdu.vector < offer => {
                 port.heard = Some((bpdu.vector, now + self.version.max_age()));
-                port.must_answer = is_rapid && bpdu.state != State::Forwarding;
+                port.must_answer =
+                    is_rapid && (bpdu.state != State::Forwarding || port.role == Role::Designated);
             }
             // A dispute: the far end does not hear this port.
             (Role::Designated, Role::Designated) if is_rapid && bpdu.state != State::Discarding => {
+                port.must_answer = true;
                 self.enter(now, at, State::Discarding);
             }
             (Role::Designated, Role::Designated) => port.must_answer = true,
@@ -204,15 +253,20 @@ impl Instance {
         let port = &mut self.ports[at];
         let before = std::mem::replace(&mut port.state, state);
         port.since = now;
+        let was_edge = std::mem::take(&mut port.is_edge);
         if state == State::Discarding {
             (port.must_flush, port.changed_until) = (true, 0);
             if before == State::Forwarding && self.version == Version::Classic {
                 self.spread_change(now, at);
             }
-        } else if state == State::Forwarding && before != state {
+        } else if state == State::Forwarding && (before != state || was_edge) {
             (port.changed_until, port.next_hello) = (now + 2 * HELLO, now);
             self.spread_change(now, at);
         }
+    }
+
+    fn guard(&self, at: usize) -> Option<Guard> {
+        self.habits.guard.filter(|_| at != DIRECT)
     }
 
     fn spread_change(&mut self, now: u64, from: usize) {
@@ -226,8 +280,18 @@ impl Instance {
 
     /// Follows carrier and timers. Returns the BPDU that each port sends now.
     pub(crate) fn step(&mut self, now: u64, carrier: [bool; PORTS]) -> [Option<Bpdu>; PORTS] {
-        for (port, is_up) in self.ports.iter_mut().zip(carrier) {
-            port.heard.take_if(|(_, expires)| !is_up || now >= *expires);
+        for (at, is_up) in carrier.into_iter().enumerate() {
+            let (guard, port) = (self.guard(at), &mut self.ports[at]);
+            let has_expired =
+                port.heard.take_if(|(_, expires)| !is_up || now >= *expires).is_some();
+            port.is_guarded |= match guard {
+                Some(Guard::BridgeAssurance) => now >= port.received_at + 3 * HELLO,
+                Some(Guard::Loop | Guard::SilentLoop) => has_expired,
+                None => false,
+            };
+            if !is_up {
+                (port.received_at, port.is_guarded) = (now, false);
+            }
         }
         let root_port = self.root_path().map(|(_, at)| at);
         for (at, is_up) in carrier.into_iter().enumerate() {
@@ -252,8 +316,18 @@ impl Instance {
                 self.enter(now, at, State::Discarding);
             }
         }
-        let Port { state, since, .. } = self.ports[at];
-        if is_rapid && role == Role::Root {
+        let Port { state, since, received_at, is_guarded, .. } = self.ports[at];
+        let is_edge =
+            self.habits.has_auto_edge && at != DIRECT && now >= since.max(received_at) + EDGE_DELAY;
+        if is_guarded {
+            self.enter(now, at, State::Discarding);
+        } else if is_rapid && role == Role::Root {
+            self.enter(now, at, State::Forwarding);
+        } else if role == Role::Designated && is_edge {
+            // An edge port signals no topology change until it gets a BPDU.
+            self.ports[at].is_edge |= state != State::Forwarding;
+            self.ports[at].state = State::Forwarding;
+        } else if self.ports[at].is_edge {
             self.enter(now, at, State::Forwarding);
         } else if is_active(role) && now >= since + FORWARD_DELAY {
             let next = if state == State::Discarding { State::Learning } else { State::Forwarding };
@@ -262,12 +336,19 @@ impl Instance {
     }
 
     fn transmit(&mut self, now: u64, at: usize) -> Option<Bpdu> {
-        let (bpdu, port) = (self.bpdu(now, at), &mut self.ports[at]);
-        let is_due = now >= port.next_hello && (port.role == Role::Designated || bpdu.has_changed);
-        (std::mem::take(&mut port.must_answer) || is_due).then(|| {
-            port.next_hello = now + HELLO;
-            bpdu
-        })
+        let (bpdu, guard, port) = (self.bpdu(now, at), self.guard(at), &mut self.ports[at]);
+        let is_periodic = match guard {
+            Some(Guard::BridgeAssurance) => bpdu.is_enabled(),
+            Some(Guard::SilentLoop) if port.is_guarded => false,
+            _ => port.role == Role::Designated || bpdu.has_changed,
+        };
+        let may_answer = port.role != Role::Alternate || self.habits.alternate_agrees;
+        (std::mem::take(&mut port.must_answer) && may_answer
+            || is_periodic && now >= port.next_hello)
+            .then(|| {
+                port.next_hello = now + HELLO;
+                bpdu
+            })
     }
 
     /// The BPDU that a port would send now.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::protocol::{BpduFrame, Instance, PORTS, State, Version};
+use super::protocol::{BpduFrame, Habits, Instance, PORTS, State, Version};
 use super::{Event, Payload, SERVERS};
 use crate::site;
 use crate::support::MS;
@@ -16,6 +16,7 @@ const CAPACITY: u32 = 1000;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Setup {
     pub(super) version: Version,
+    pub(super) habits: Habits,
     /// The root of the first tree.
     pub(super) root: usize,
     /// The second VLAN has a tree of its own, with the other switch as its root.
@@ -33,20 +34,29 @@ pub(crate) struct Switches {
     macs: BTreeMap<(usize, usize, u8), usize>,
     /// The times at which a port has begun to forward.
     pub(super) openings: Vec<u64>,
+    /// The BPDUs that gateways have got as bytes, and may send on.
+    pub(super) punted: BTreeMap<Vec<u8>, BpduFrame>,
+    /// The times at which the PVST+ frame of a third switch has gone round.
+    pub(super) foreign_loops: Vec<u64>,
     load: u32,
     shown: BTreeMap<(usize, usize), [State; PORTS]>,
 }
 
 impl Switches {
-    pub(crate) fn new(Setup { version, root, is_per_vlan, costs, .. }: Setup) -> Self {
-        let tree =
-            |tree| [0, 1].map(|at| Instance::new(version, 1 + (at ^ root ^ tree) as u64, costs));
+    pub(crate) fn new(Setup { version, habits, root, is_per_vlan, costs, .. }: Setup) -> Self {
+        let tree = |tree| {
+            [0, 1].map(|at| Instance::new(version, habits, 1 + (at ^ root ^ tree) as u64, costs))
+        };
         Self { trees: (0..=usize::from(is_per_vlan)).map(tree).collect(), ..Self::default() }
     }
 
     pub(super) fn state(&self, switch: usize, port: usize, vlan: usize) -> State {
         let ports = &self.trees[vlan % self.trees.len()][switch].ports;
         ports.get(port).map_or(State::Forwarding, |port| port.state)
+    }
+
+    pub(super) fn is_guarded(&self, switch: usize, port: usize, vlan: usize) -> bool {
+        self.trees[vlan % self.trees.len()][switch].ports[port].is_guarded
     }
 }
 
@@ -59,6 +69,9 @@ impl World {
         self.switches.load = 0;
         for tree in 0..self.switches.trees.len() {
             (0..2).for_each(|switch| self.step(switch, tree));
+        }
+        if (self.setup().is_mstp || !self.setup().is_per_vlan) && self.random.below(8) == 0 {
+            self.reach_switch(0, EDGE, Payload::Bpdu(BpduFrame::Foreign { hops: 0 }));
         }
         self.soon(5 * MS, 25 * MS, SimEvent::Tree(Event::Tick));
     }
@@ -95,8 +108,8 @@ impl World {
         }
     }
 
-    pub(super) fn reach_switch(&mut self, switch: usize, from: usize, payload: &Payload) {
-        let (vlan, frame) = match *payload {
+    pub(super) fn reach_switch(&mut self, switch: usize, from: usize, mut payload: Payload) {
+        let (vlan, frame) = match payload {
             Payload::Bpdu(BpduFrame::Multiple(bpdus)) => {
                 for (tree, bpdu) in self.switches.trees.iter_mut().zip(bpdus) {
                     if bpdu.is_enabled() {
@@ -108,6 +121,14 @@ impl World {
             Payload::Bpdu(BpduFrame::Single(tree, bpdu)) => {
                 self.switches.trees[tree][switch].receive(self.now, from, bpdu);
                 return self.step(switch, tree);
+            }
+            // It may reach a third port that is blocked, or that RSTP opens just then.
+            Payload::Bpdu(BpduFrame::Foreign { hops: 4.. }) => {
+                return self.switches.foreign_loops.push(self.now);
+            }
+            Payload::Bpdu(BpduFrame::Foreign { ref mut hops }) => {
+                *hops += 1;
+                (0, None)
             }
             Payload::Data(frame) => (frame.vlan, Some(frame)),
             Payload::Probe(probe) => (site::vlan(probe.vid), None),

@@ -240,3 +240,15 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn topology_change_is_set_in_each_rapid_tree_and_nothing_else_changes() {
+    for (mut frame, expected) in [
+        (pvst(10, true, 0x78), pvst(10, true, 0x79)),
+        (mst(0x78, &[0x44, 0x78]), mst(0x79, &[0x45, 0x79])),
+        (hex(TCN), hex(TCN)),
+    ] {
+        wire::bpdu::signal_topology_change(&mut frame);
+        assert_eq!(frame, expected);
+    }
+}
