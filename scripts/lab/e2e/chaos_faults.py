@@ -7,6 +7,7 @@ import functools
 import json
 import signal
 
+from ..busy import busy_control_thread
 from ..deaf import deafen
 from ..netns import LabError, wait_until
 from ..port_filters import DROP_ALL, FROM_TRUNK, TO_TRUNK, drop_vlan, dropping
@@ -228,7 +229,12 @@ def _silenced(switch_port, trunk, direction):
 def silent_trunk(chaos):
     rack, name, direction = chaos.rack, chaos.victim(), chaos.draw.choice(list(_DIRECTIONS))
     chaos.note(f"frames {direction} the trunk of {name} are lost")
-    with _silenced((rack.segment, name), (rack.gateways[name].namespace, "trunk"), direction):
+    with contextlib.ExitStack() as repairs:
+        # Neither continuity checks nor the loss of LACP may wait for a compile.
+        with busy_control_thread(rack.process(name).pid):
+            repairs.enter_context(_silenced((rack.segment, name), (rack.gateways[name].namespace, "trunk"), direction))
+            if not rack.flows():
+                raise LabError("traffic does not return while the control thread is busy")
         chaos.expect_traffic()
         chaos.expect_true_status("no-backup")
 

@@ -1,6 +1,7 @@
 """Every single failure around a pseudowire, and its repair: `./scripts/soak switches`.
 
-No gap may exceed the tree's own time by more than the manual allows. SLUICE_LAB_ONLY selects faults by a regular expression.
+No gap may exceed the tree's own time by more than the manual allows, and a repair is held to what a plain cable's costs.
+SLUICE_LAB_ONLY selects faults by a regular expression.
 """
 
 import collections
@@ -17,8 +18,9 @@ from ..parts import Part, Tier, Weight
 from ..report import Report
 from .chaos import were_under_way
 from .pair import GATEWAYS
+from .plain_cable import CABLE, repair_gaps
 from .rack import LEASE_SECONDS, PATIENCE
-from .two_switches import DIRECT, EAST, SWITCHES, WEST, LacpSpanRack, Repair, RingRack, Rstp, SpanRack, Stp
+from .two_switches import DIRECT, EAST, SWITCHES, WEST, LacpSpanRack, Repair, RingRack, Rstp, RstpWithoutAutoEdge, SpanRack, Stp
 
 PART = Part(weight=Weight.LONGEST, command="soak switches", tier=Tier.LONG)
 _MARGIN_SECONDS = 2
@@ -39,15 +41,17 @@ class Fault:
     is_indirect: bool = True
     # The switch whose servers have no path left.
     cut_off: str | None = None
+    # The plain cables whose loss is the same to the switches.
+    cables: tuple[str, ...] = (CABLE,)
 
 
-DIRECT_CUT = Fault("the direct cable is pulled", methodcaller("pull", (WEST, DIRECT)), is_indirect=False)
+DIRECT_CUT = Fault("the direct cable is pulled", methodcaller("pull", (WEST, DIRECT)), is_indirect=False, cables=(DIRECT,))
 
 
 def _faults() -> Iterator[Fault]:
     yield DIRECT_CUT
     for switch, name in zip(SWITCHES, GATEWAYS, strict=True):
-        yield Fault(f"the {switch} switch is off", methodcaller("switch_off", switch), cut_off=switch)
+        yield Fault(f"the {switch} switch is off", methodcaller("switch_off", switch), cut_off=switch, cables=(DIRECT, CABLE))
         yield Fault(f"the trunk of {name} is pulled", methodcaller("unplug", name))
         yield Fault(f"{name} is killed", methodcaller("kill", name))
         yield Fault(f"{name} is frozen", methodcaller("freeze", name))
@@ -55,8 +59,8 @@ def _faults() -> Iterator[Fault]:
         yield Fault(f"frames from {switch} to {name} are lost", methodcaller("lose_outbound", switch, name))
         yield Fault(f"frames from {name} to {switch} are lost", methodcaller("lose_inbound", switch, name))
     yield Fault("the gateways lose each other", methodcaller("separate"))
-    yield Fault("frames from east to west are lost", methodcaller("lose_outbound", EAST, DIRECT), cut_off=EAST)
-    yield Fault("frames from west to east are lost", methodcaller("lose_outbound", WEST, DIRECT))
+    yield Fault("frames from east to west are lost", methodcaller("lose_outbound", EAST, DIRECT), cut_off=EAST, cables=(DIRECT,))
+    yield Fault("frames from west to east are lost", methodcaller("lose_outbound", WEST, DIRECT), cables=(DIRECT,))
 
 
 class Watch:
@@ -83,17 +87,17 @@ class Watch:
         """RSTP changes its root port at once, so these can arrive once more, also with plain cables."""
         rack, first = self._rack, self._earlier_strays
         strays = rack.streams.strays[first:]
-        if rack.protocol is Rstp and strays and were_under_way(strays, rack.PER_SECOND // 2):
+        if issubclass(rack.protocol, Rstp) and strays and were_under_way(strays, rack.PER_SECOND // 2):
             rack.report.block(f"RSTP has repeated {len(strays)} frames")
             del rack.streams.strays[first:]
 
-    def judge(self, title: str, own_seconds: float, is_over: Callable[[float], bool]) -> None:
+    def judge(self, title: str, own_seconds: float, is_over: Callable[[float], bool], row: str = "spanning tree") -> None:
         """Watches until traffic is steady and `is_over(seconds since the start)`."""
         # Nobody has read status during the fault or repair itself, which may be a boot of many seconds.
         rack, self._true_at = self._rack, time.monotonic()
         returns = wait_until(lambda: self._is_steady() and is_over(time.monotonic() - self._began), 2 * PATIENCE, 0.25)
         gap = rack.streams.longest_loss(self._ways, self._first)
-        limit = own_seconds + gaps.limit("spanning tree", lease_seconds=LEASE_SECONDS)
+        limit = own_seconds + gaps.limit(row, lease_seconds=LEASE_SECONDS)
         self._excuse_frames_under_way()
         rack.check(f"{title}: gap {gap:.1f} of {limit:.0f} s; no loop, status true",
                    returns and gap <= limit and not self._untruth)
@@ -109,17 +113,21 @@ def inject(rack: RingRack, fault: Fault, *, lingers: bool = False) -> Repair:
     return repair
 
 
-def _play(rack: RingRack, fault: Fault) -> None:
+def _play(rack: RingRack, fault: Fault, plain_gap: float) -> None:
     repair = inject(rack, fault, lingers=True)
     watch = Watch(rack)
     repair()
-    watch.judge("  repaired", rack.protocol.OPEN_SECONDS, lambda _: rack.obstacle() is None)
+    own_seconds, row = ((rack.protocol.OPEN_SECONDS, "spanning tree") if DIRECT in fault.cables
+                        else (plain_gap, "returning pseudowire"))
+    watch.judge(f"  repaired (a plain cable: {plain_gap:.1f} s)", own_seconds, lambda _: rack.obstacle() is None, row)
 
 
 def run(report: Report) -> None:
     only = os.environ.get("SLUICE_LAB_ONLY", "")
     of_trunks = [fault for fault in _faults() if re.match("frames .*gw-", fault.title)]
+    of_open_end = [fault for fault in _faults() if re.match("the trunk of gw-a|gw-a is killed", fault.title)]
     for title, make_rack, protocol, candidates in ((Stp.NAME, SpanRack, Stp, _faults()), (Rstp.NAME, SpanRack, Rstp, _faults()),
+                                                   (RstpWithoutAutoEdge.NAME, SpanRack, RstpWithoutAutoEdge, of_open_end),
                                                    ("802.1D and LACP", LacpSpanRack, Stp, of_trunks)):
         report.title(f"A pseudowire between two switches with {title}")
         faults = collections.deque()
@@ -129,10 +137,12 @@ def run(report: Report) -> None:
                 report.block(f"left out: {fault.title}: {hole}")
             elif re.search(only, name):
                 faults.append(fault)
+        plain_gaps = repair_gaps(protocol, {fault.cables for fault in faults}) if faults else {}
         # A failure must not spoil the faults after it, so those get a new rack.
         while faults:
             with make_rack(report, protocol) as rack:
                 rack.form()
                 failed = report.failed
                 while faults and report.failed == failed:
-                    _play(rack, faults.popleft())
+                    fault = faults.popleft()
+                    _play(rack, fault, plain_gaps[fault.cables])

@@ -15,7 +15,7 @@ from collections.abc import Callable
 
 from ..deaf import deafen
 from ..foreign import OpenVswitch
-from ..netns import run, set_link
+from ..netns import Lab, run, set_link
 from ..numbered import introduce
 from ..report import Report
 from ..tally import Place, Way
@@ -25,7 +25,7 @@ from .redundancy_ring import Classic, Rapid
 
 WEST, EAST = SWITCHES = ("west", "east")
 DIRECT = "direct"
-_STATION = "server"
+STATION = "server"
 _PRIORITIES = {WEST: 4096, EAST: 32768}
 # Distinct costs make the tree the same in every run.
 _COSTS = {DIRECT: 10, GATEWAYS[0]: 20, GATEWAYS[1]: 30}
@@ -58,7 +58,26 @@ class Rstp(Rapid):
         ports = [word for port in self._ports
                  for word in ("--", "set", "port", port, f"other_config:rstp-path-cost={_COSTS[port]}")]
         self.vsctl("set", "bridge", "phy", f"other_config:rstp-priority={priority}", *ports,
-                   "--", "set", "port", _STATION, "other_config:rstp-port-admin-edge=true")
+                   "--", "set", "port", STATION, "other_config:rstp-port-admin-edge=true")
+
+
+class RstpWithoutAutoEdge(Rstp):
+    """An alternate port of Open vSwitch sends no agreement, so its neighbour then opens only by its timers."""
+
+    NAME = "RSTP without auto-edge"
+    OPEN_SECONDS = 22  # the maximum age and a hello time
+
+    def rank(self, priority: int) -> None:
+        super().rank(priority)
+        for port in self._ports:
+            self.vsctl("set", "port", port, "other_config:rstp-port-auto-edge=false")
+
+
+def make_switch(lab: Lab, protocol: type[Stp | Rstp], name: str, space: str, ports: tuple[str, ...]) -> Stp | Rstp:
+    """The switch `west` or `east`, with these ports beside that of its servers."""
+    switch = protocol(lab, name, space, STATION, ports)
+    switch.rank(_PRIORITIES[name])
+    return switch
 
 
 class RingRack(Rack):
@@ -83,12 +102,10 @@ class RingRack(Rack):
         return (DIRECT, *(name for name in GATEWAYS if switch in self.trunks(name)))
 
     def switch(self) -> None:
-        self.lab.veth((self.stations, EAST), (self.spaces[EAST], _STATION))
+        self.lab.veth((self.stations, EAST), (self.spaces[EAST], STATION))
         self.lab.veth(*self.ends(WEST, DIRECT))
-        self.switches = {name: self.protocol(self.lab, name, space, _STATION, self.ports(name))
+        self.switches = {name: make_switch(self.lab, self.protocol, name, space, self.ports(name))
                          for name, space in self.spaces.items()}
-        for name, switch in self.switches.items():
-            switch.rank(_PRIORITIES[name])
 
     def gateway_bridge(self) -> dict[str, object]:
         return {"name": "gw", "mode": "stp-transparent", "transit": True}
@@ -175,7 +192,7 @@ class RingRack(Rack):
 
     def traffic(self) -> tuple[dict[str, Way], dict[str, Place]]:
         """Unicast both ways between each two of a tenant's three end hosts, and a broadcast from each."""
-        places = {WEST: Place(self.stations, _STATION, None), EAST: Place(self.stations, EAST, None)}
+        places = {WEST: Place(self.stations, STATION, None), EAST: Place(self.stations, EAST, None)}
         ways = {}
         for tenant, vid in VIDS.items():
             places[f"{tenant} VM"] = Place(self.stations, tenant)
