@@ -66,7 +66,7 @@ pub use memif::driver::Lookahead;
 pub use mempool::{Mempool, PoolError, PoolOptions, data_room_for_mtu};
 pub use nic::{
     CONTROL_DESCRIPTORS, ControlTraffic, Fec, FlowControl, IgnoredSetting, LinkDetection,
-    NicReport, NicSettings,
+    NicReport, NicSettings, late_link_loses_mtu,
 };
 pub use packet::xdp::XdpMode;
 pub use parker::{Parker, Unparked};

@@ -10,6 +10,7 @@ mod refused;
 mod settings;
 mod speed;
 mod steering;
+mod x722;
 
 pub(crate) use driver::Driver;
 pub(crate) use layout::{Capacity, Layout};
@@ -19,6 +20,7 @@ pub use settings::{Fec, FlowControl, LinkDetection, NicSettings};
 pub use speed::IgnoredSetting;
 pub use steering::ControlTraffic;
 pub(crate) use steering::{Rule, steer};
+pub use x722::late_link_loses_mtu;
 
 /// Number of descriptors in a control queue, enough for BFD bursts from many peers.
 pub const CONTROL_DESCRIPTORS: u16 = 256;

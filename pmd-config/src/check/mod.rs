@@ -172,6 +172,7 @@ pub fn check_for_operator(node: &NodeFile, host: &Host) -> Report {
 
 /// Adds the warnings that both the operator's check and the setup give.
 fn advise(context: &Context<'_>, plan: Option<&Plan>, findings: &mut Findings) {
+    nic_settings::warn_of_models(context, findings);
     nic_settings::warn_of_shared_cards(context, findings);
     if let Some(plan) = plan {
         isolation::check(plan, &context.host.cpus, findings);

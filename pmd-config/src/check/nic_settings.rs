@@ -1,7 +1,7 @@
 //! Checks a NIC's keys against its driver. The daemon does not run these checks, so that a node file that has worked
 //! keeps working.
 
-use rte_rs::IgnoredSetting;
+use rte_rs::{Eal, IgnoredSetting, late_link_loses_mtu};
 
 use super::{Context, Findings, nic_models, nics, subject};
 use crate::nic::Binding;
@@ -10,6 +10,8 @@ use crate::probe::{Host, PciDevice};
 
 /// The argument that keeps DPDK's i40e driver off the registers that all ports of a card share.
 pub(crate) const MULTI_DRIVER: &str = "support-multi-driver=1";
+
+const STANDARD_MTU: u16 = 1500;
 
 /// Kernel drivers, and DPDK's driver for the same NICs.
 const DPDK_DRIVERS: [(&str, &str); 15] = [
@@ -42,6 +44,23 @@ pub(super) fn refuse_ignored(context: &Context<'_>, findings: &mut Findings) {
         {
             let text = format!("{address} ({driver}) is set to {speed} Mbit/s, but {ignored}");
             findings.fail(subject(interface), text, ignored.remedy());
+        }
+    }
+}
+
+/// Warns of the faults of some models that the daemon can neither see nor work around.
+pub(super) fn warn_of_models(context: &Context<'_>, findings: &mut Findings) {
+    let version = Eal::version();
+    for (interface, address) in nics::named(context) {
+        let Some(device) = context.host.pci_device(address) else { continue };
+        let Some(driver) = dpdk_driver(context.host, address) else { continue };
+        let mtu = interface.mtu;
+        if mtu > STANDARD_MTU && late_link_loses_mtu(driver, device.id.device, version) {
+            findings.warn(
+                subject(interface),
+                format!("{address} is an X722, which under {version} may not take mtu {mtu} if its link comes up late"),
+                "use DPDK 24.11.7 or a later 24.11, as on Debian 13, or another NIC",
+            );
         }
     }
 }

@@ -4,6 +4,7 @@ mod link;
 
 use super::DeviceError;
 use super::open::Core;
+use crate::eal::Eal;
 use crate::errno::Errno;
 use crate::log;
 use crate::nic::{
@@ -44,7 +45,7 @@ impl Nic {
     pub(crate) fn new(core: &Core, settings: &NicSettings) -> Self {
         let driver = core.info().driver;
         Self {
-            driver: Driver::for_model(&driver, pci_device_id(core.name())),
+            driver: Driver::for_model(&driver, pci_device_id(core.name()), Eal::version()),
             ignored: IgnoredSetting::of(&driver, settings),
             settings: settings.clone(),
             kernel_index: Some(core.raw_info().if_index).filter(|index| *index != 0),

@@ -1,6 +1,6 @@
 //! Capabilities and quirks of DPDK's NIC drivers. `docs/reference/nic-drivers.md` has the same table for operators.
 
-use super::LinkDetection;
+use super::{LinkDetection, x722};
 use crate::stats::ExtendedStatistic;
 use std::time::Duration;
 
@@ -148,16 +148,14 @@ impl Driver {
         }
     }
 
-    /// Like [`named`](Self::named), for the NIC with this PCI device ID.
-    pub(crate) fn for_model(name: &str, device_id: Option<u16>) -> Self {
-        let driver = Self::named(name);
-        match (name, device_id) {
-            // An X722 whose link comes up late needs its frame size set again, which i40e does on a link event.
-            ("net_i40e", Some(0x0dda | 0x37ce..=0x37d3)) => {
-                Self { link_detection: LinkDetection::Interrupt, ..driver }
-            }
-            _ => driver,
+    /// Like [`named`](Self::named), for the NIC with this PCI device ID under this release of DPDK.
+    pub(crate) fn for_model(name: &str, device_id: Option<u16>, version: &str) -> Self {
+        let mut driver = Self::named(name);
+        let Some(id) = device_id else { return driver };
+        if x722::needs_link_events(name, id, version) {
+            driver.link_detection = LinkDetection::Interrupt;
         }
+        driver
     }
 
     /// Counts the damaged frames that `ierrors` lacks. Calls `read`, which is slow, only if there can be any.
@@ -244,10 +242,18 @@ mod tests {
     }
 
     #[test]
-    fn x722_uses_link_events_and_x710_is_polled() {
-        let found =
-            [0x37d2, 0x1572].map(|id| Driver::for_model("net_i40e", Some(id)).link_detection);
-        assert_eq!(found, [LinkDetection::Interrupt, LinkDetection::Poll]);
+    fn x722_uses_link_events_only_where_the_driver_acts_on_them() {
+        use LinkDetection::{Interrupt, Poll};
+        for (id, version, expected) in [
+            (0x37d2, "DPDK 22.11.11", Poll),
+            (0x37d2, "DPDK 24.11.6", Poll),
+            (0x37d2, "DPDK 24.11.7", Interrupt),
+            (0x37d2, "DPDK 24.11.10", Interrupt),
+            (0x1572, "DPDK 24.11.7", Poll),
+        ] {
+            let found = Driver::for_model("net_i40e", Some(id), version).link_detection;
+            assert_eq!(found, expected, "{id:x} {version}");
+        }
     }
 
     /// The names are those in `mlx5/linux/mlx5_ethdev_os.c` and `bnxt/bnxt_stats.c`.

@@ -132,6 +132,24 @@ fn ignored_speed_fails_the_check_but_not_the_daemon() {
 }
 
 #[test]
+fn x722_with_jumbo_frames_gets_a_warning_under_an_older_dpdk() {
+    let is_old = |version| rte_rs::late_link_loses_mtu("net_i40e", 0x37d2, version);
+    assert_eq!(["DPDK 24.11.6", "DPDK 24.11.7"].map(is_old), [true, false]);
+    let mut fake = FakeHost::bare();
+    fake.nic("0000:5e:00.1", Some("vfio-pci"), None, Some(23));
+    for (model, mtu, warns) in [
+        ("0x37d2", 1501, is_old(rte_rs::Eal::version())),
+        ("0x37d2", 1500, false),
+        ("0x1572", 9000, false),
+    ] {
+        fake.write(&format!("{DEVICE}/device"), model);
+        let node = node(&format!("[interfaces.a]\n{PCI}\nmtu = {mtu}"));
+        let text = check_for_operator(&node, &fake.probe()).to_string();
+        assert_eq!(text.contains("fix: use DPDK 24.11.7"), warns, "{text}");
+    }
+}
+
+#[test]
 fn flow_control_on_an_e810_fails_the_check() {
     let mut fake = FakeHost::bare();
     fake.nic("0000:5e:00.1", Some("vfio-pci"), None, Some(23));
