@@ -65,7 +65,7 @@ pub use mbuf::{HEADROOM, Mbuf, free_bulk};
 pub use memif::driver::Lookahead;
 pub use mempool::{Mempool, PoolError, PoolOptions, data_room_for_mtu};
 pub use nic::{
-    CONTROL_DESCRIPTORS, ControlTraffic, Fec, FlowControl, IgnoredSetting, LinkDetection,
+    CONTROL_DESCRIPTORS, ControlTraffic, Fec, FlowControl, IgnoredSetting, KeptLink, LinkDetection,
     NicReport, NicSettings, late_link_loses_mtu,
 };
 pub use packet::xdp::XdpMode;

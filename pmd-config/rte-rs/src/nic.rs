@@ -3,6 +3,7 @@
 //! This module does not call DPDK, so it is tested without a NIC. `device/nic.rs` applies the policy.
 
 mod driver;
+mod kept_link;
 mod layout;
 mod link;
 mod recovery;
@@ -13,6 +14,7 @@ mod steering;
 mod x722;
 
 pub(crate) use driver::Driver;
+pub use kept_link::KeptLink;
 pub(crate) use layout::{Capacity, Layout};
 pub(crate) use link::{Carrier, LinkWatch};
 pub(crate) use recovery::{LINK_TIMEOUT, Recovery};
@@ -36,6 +38,8 @@ pub struct NicReport {
     pub refused: Vec<&'static str>,
     /// Whether the link is never taken down, because the driver would bring it back without autonegotiation.
     pub needs_autoneg: bool,
+    /// What may keep the carrier, unseen, when the link is taken down.
+    pub kept_link: Option<KeptLink>,
     /// Number of data queue pairs.
     pub queue_pairs: u16,
     /// Whether the NIC is promiscuous, as far as its driver reports.

@@ -1,7 +1,7 @@
 //! Checks a NIC's keys against its driver. The daemon does not run these checks, so that a node file that has worked
 //! keeps working.
 
-use rte_rs::{Eal, IgnoredSetting, late_link_loses_mtu};
+use rte_rs::{Eal, IgnoredSetting, KeptLink, late_link_loses_mtu};
 
 use super::{Context, Findings, nic_models, nics, subject};
 use crate::nic::Binding;
@@ -54,6 +54,11 @@ pub(super) fn warn_of_models(context: &Context<'_>, findings: &mut Findings) {
     for (interface, address) in nics::named(context) {
         let Some(device) = context.host.pci_device(address) else { continue };
         let Some(driver) = dpdk_driver(context.host, address) else { continue };
+        if let Some(kept) = KeptLink::of(driver, device.id.device) {
+            let text =
+                format!("{address}: {kept}, so the switch notices no bounce, stall or crash");
+            findings.warn(subject(interface), text, kept.remedy(&address.to_string()));
+        }
         let mtu = interface.mtu;
         if mtu > STANDARD_MTU && late_link_loses_mtu(driver, device.id.device, version) {
             findings.warn(

@@ -38,6 +38,7 @@ struct State {
     is_promiscuous: bool,
     unprotected: Vec<ControlTraffic>,
     has_rules: bool,
+    has_warned_of_kept_link: bool,
     refused: Vec<&'static str>,
 }
 
@@ -68,6 +69,7 @@ impl Nic {
             ignored: self.ignored,
             refused: state.refused.clone(),
             needs_autoneg,
+            kept_link: self.driver.kept_link,
             queue_pairs: state.queue_pairs,
             is_promiscuous: state.is_promiscuous,
             unprotected: state.unprotected.clone(),

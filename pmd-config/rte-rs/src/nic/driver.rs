@@ -1,6 +1,6 @@
 //! Capabilities and quirks of DPDK's NIC drivers. `docs/reference/nic-drivers.md` has the same table for operators.
 
-use super::{LinkDetection, x722};
+use super::{KeptLink, LinkDetection, x722};
 use crate::stats::ExtendedStatistic;
 use std::time::Duration;
 
@@ -83,6 +83,7 @@ pub(crate) struct Driver {
     pub(crate) sums_outer_udp: bool,
     /// The smallest receive ring that the driver keeps filled.
     pub(crate) min_receive_descriptors: u16,
+    pub(crate) kept_link: Option<KeptLink>,
     /// The extended counters of damaged frames that the driver leaves out of `ierrors`.
     error_counters: &'static [&'static str],
     quirks: &'static [Quirk],
@@ -102,6 +103,7 @@ impl Driver {
             matching: Matching::Nothing,
             sums_outer_udp: SUM_OUTER_UDP.contains(&name),
             min_receive_descriptors: 0,
+            kept_link: None,
             error_counters: &[],
             quirks: &[],
         };
@@ -152,6 +154,7 @@ impl Driver {
     pub(crate) fn for_model(name: &str, device_id: Option<u16>, version: &str) -> Self {
         let mut driver = Self::named(name);
         let Some(id) = device_id else { return driver };
+        driver.kept_link = KeptLink::of(name, id);
         if x722::needs_link_events(name, id, version) {
             driver.link_detection = LinkDetection::Interrupt;
         }

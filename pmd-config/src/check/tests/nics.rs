@@ -150,6 +150,23 @@ fn x722_with_jumbo_frames_gets_a_warning_under_an_older_dpdk() {
 }
 
 #[test]
+fn connectx_gets_a_warning_with_the_command_for_its_port() {
+    let mut fake = FakeHost::bare();
+    fake.nic("0000:5e:00.1", Some("mlx5_core"), Some("ens1"), None).hugepages(0, 2048, 1024, 1024);
+    fake.write("dev/infiniband/uverbs0", "");
+    fake.write(&format!("{DEVICE}/vendor"), "0x15b3");
+    for (model, fix) in [
+        ("0x1017", "mlxconfig -d 0000:5e:00.1 set KEEP_ETH_LINK_UP_P2=0"),
+        ("0x1018", "use a physical function"),
+    ] {
+        fake.write(&format!("{DEVICE}/device"), model);
+        let report = report(&fake);
+        assert!(report.to_string().contains(fix), "{report}");
+        report.into_plan().unwrap();
+    }
+}
+
+#[test]
 fn flow_control_on_an_e810_fails_the_check() {
     let mut fake = FakeHost::bare();
     fake.nic("0000:5e:00.1", Some("vfio-pci"), None, Some(23));

@@ -50,6 +50,13 @@ impl Nic {
         }
         core.set_link_down()?;
         self.state().link.hold_down();
+        // One warning is enough, because the operator may have followed it already.
+        if let Some(kept) = self.driver.kept_link
+            && !std::mem::replace(&mut self.state().has_warned_of_kept_link, true)
+        {
+            let (name, remedy) = (core.name(), kept.remedy(core.name()));
+            log::note(LogLevel::Warning, &format!("{name}: {kept}; {remedy}"));
+        }
         if self.driver.may_leave_link_up() && stays_up(core) {
             return Err(DeviceError::LinkStaysUp { device: device() });
         }
@@ -144,6 +151,19 @@ mod tests {
         assert_eq!(core.link(), LinkState::Down);
         nic.bring_link_up(&core).unwrap();
         assert_eq!(core.link(), LinkState::Up);
+    }
+
+    #[test]
+    fn first_bounce_of_a_connectx_logs_the_firmware_setting() {
+        let mut core = started(DeviceSpec::ring("nic").unwrap(), "net_ring");
+        core.override_driver(Driver::for_model("mlx5_pci", Some(0x1017), ""));
+        let (nic, mark) = (core.nic().unwrap(), log::mark());
+        for _ in 0..2 {
+            nic.take_link_down(&core).unwrap();
+            nic.bring_link_up(&core).unwrap();
+            let lines = log::since(mark);
+            assert_eq!(lines.iter().filter(|line| line.text.contains("mlxconfig")).count(), 1);
+        }
     }
 
     #[test]
