@@ -23,6 +23,22 @@ impl Bounces {
         self.0.insert(id, (now, set(interfaces, id, Link::Down)));
     }
 
+    /// Like [`begin`](Self::begin), for a bounce that only saves time. Spares a NIC that might lose more by it.
+    pub fn begin_if_quick(
+        &mut self,
+        interfaces: &Interfaces,
+        id: InterfaceId,
+        now: Duration,
+        why: &str,
+    ) {
+        match interfaces.get(id).filter(|one| one.nic().is_some_and(|nic| nic.may_return_late)) {
+            Some(slow) => {
+                tracing::info!(interface = %slow.name, why, "not bouncing the link, which may return late");
+            }
+            None => self.begin(interfaces, id, now, why),
+        }
+    }
+
     /// Brings up the links that have been down long enough.
     pub fn end_due(&mut self, interfaces: &Interfaces, now: Duration) {
         self.0.retain(|id, (since, is_down)| {

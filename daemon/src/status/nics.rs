@@ -94,6 +94,7 @@ mod tests {
         ignored: None,
         refused: Vec::new(),
         needs_autoneg: false,
+        may_return_late: false,
         kept_link: None,
         queue_pairs: 1,
         is_promiscuous: true,

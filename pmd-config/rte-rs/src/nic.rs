@@ -38,6 +38,8 @@ pub struct NicReport {
     pub refused: Vec<&'static str>,
     /// Whether the link is never taken down, because the driver would bring it back without autonegotiation.
     pub needs_autoneg: bool,
+    /// Whether a link that is taken down may return only when the NIC is reopened, more than 10 s later.
+    pub may_return_late: bool,
     /// What may keep the carrier, unseen, when the link is taken down.
     pub kept_link: Option<KeptLink>,
     /// Number of data queue pairs.

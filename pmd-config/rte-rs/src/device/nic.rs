@@ -60,6 +60,7 @@ impl Nic {
 
     pub(crate) fn report(&self, core: &Core) -> NicReport {
         let needs_autoneg = self.needs_autoneg(core);
+        let may_return_late = self.may_return_late(core);
         let state = self.state();
         NicReport {
             speed_mbps: match state.link.carrier() {
@@ -69,6 +70,7 @@ impl Nic {
             ignored: self.ignored,
             refused: state.refused.clone(),
             needs_autoneg,
+            may_return_late,
             kept_link: self.driver.kept_link,
             queue_pairs: state.queue_pairs,
             is_promiscuous: state.is_promiscuous,

@@ -22,6 +22,9 @@ const SUM_OUTER_UDP: &[&str] = &[
     "mlx5_pci",
 ];
 
+/// The PCI device IDs of the i40e models with SFP+ or SFP28 cages.
+const I40E_SFP: [u16; 6] = [0x0dda, 0x104e, 0x1572, 0x158b, 0x37d0, 0x37d3];
+
 /// The queue counts that actually work with a driver, within the maximum that it reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum QueueCounts {
@@ -84,6 +87,8 @@ pub(crate) struct Driver {
     /// The smallest receive ring that the driver keeps filled.
     pub(crate) min_receive_descriptors: u16,
     pub(crate) kept_link: Option<KeptLink>,
+    /// Whether the NIC is known to take SFP modules, which need no autonegotiation at 10 Gbit/s.
+    pub(crate) has_sfp: bool,
     /// The extended counters of damaged frames that the driver leaves out of `ierrors`.
     error_counters: &'static [&'static str],
     quirks: &'static [Quirk],
@@ -104,6 +109,7 @@ impl Driver {
             sums_outer_udp: SUM_OUTER_UDP.contains(&name),
             min_receive_descriptors: 0,
             kept_link: None,
+            has_sfp: false,
             error_counters: &[],
             quirks: &[],
         };
@@ -155,6 +161,7 @@ impl Driver {
         let mut driver = Self::named(name);
         let Some(id) = device_id else { return driver };
         driver.kept_link = KeptLink::of(name, id);
+        driver.has_sfp = name == "net_i40e" && I40E_SFP.contains(&id);
         if x722::needs_link_events(name, id, version) {
             driver.link_detection = LinkDetection::Interrupt;
         }

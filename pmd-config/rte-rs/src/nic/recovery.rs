@@ -29,11 +29,17 @@ pub(crate) struct Recovery {
     phase: Phase,
     /// Number of times in a row that the link came up only after a reopening.
     proofs: u8,
+    /// The link came back without autonegotiation the last time, and has stayed up since.
+    has_returned: bool,
 }
 
 impl Recovery {
     pub(crate) const fn needs_autoneg(self) -> bool {
         self.proofs >= PROOFS
+    }
+
+    pub(crate) const fn has_returned(self) -> bool {
+        self.has_returned
     }
 
     pub(crate) const fn may_take_down(self) -> bool {
@@ -46,20 +52,25 @@ impl Recovery {
 
     pub(crate) const fn record_start(&mut self, deadline: u64) {
         // After any later reopening the cable may be another, so the link is checked again.
+        self.has_returned = false;
         self.phase = if self.may_take_down() { Phase::Idle } else { Phase::Reopened(deadline) };
     }
 
     /// Records a poll of the link. Returns true if the NIC has to be reopened.
     pub(crate) const fn poll(&mut self, is_up: bool, now: u64) -> bool {
+        // A link that goes down may come back with another cable.
+        self.has_returned &= is_up;
         *self = match self.phase {
             Phase::Restored(deadline) | Phase::Reopened(deadline) if now < deadline => {
                 return false;
             }
             Phase::Restored(_) if !is_up => Self { phase: Phase::Reopening, ..*self },
             Phase::Reopened(_) if is_up => {
-                Self { phase: Phase::Idle, proofs: self.proofs.saturating_add(1) }
+                Self { phase: Phase::Idle, proofs: self.proofs.saturating_add(1), ..*self }
             }
-            Phase::Restored(_) | Phase::Reopened(_) => Self { phase: Phase::Idle, proofs: 0 },
+            Phase::Restored(_) | Phase::Reopened(_) => {
+                Self { phase: Phase::Idle, proofs: 0, has_returned: is_up }
+            }
             Phase::Idle | Phase::Reopening => return false,
         };
         matches!(self.phase, Phase::Reopening)

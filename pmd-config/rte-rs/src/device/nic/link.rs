@@ -82,6 +82,12 @@ impl Nic {
         self.recovery(core, |recovery| recovery.needs_autoneg()) == Some(true)
     }
 
+    pub(super) fn may_return_late(&self, core: &Core) -> bool {
+        let is_10g = self.state().link.carrier() == Carrier::Up { speed_mbps: Some(10_000) };
+        !(self.driver.has_sfp && is_10g)
+            && self.recovery(core, |recovery| recovery.has_returned()) == Some(false)
+    }
+
     pub(super) fn start_link(&self, core: &Core) {
         self.recovery(core, |recovery| recovery.record_start(link_deadline()));
         self.apply_link_settings(core);
@@ -164,6 +170,25 @@ mod tests {
             let lines = log::since(mark);
             assert_eq!(lines.iter().filter(|line| line.text.contains("mlxconfig")).count(), 1);
         }
+    }
+
+    #[test]
+    fn i40e_link_may_return_late_unless_it_is_sfp_or_has_returned_before() {
+        let mut core = started(DeviceSpec::ring("nic").unwrap(), "net_i40e");
+        let is_late = |core: &Core| {
+            core.link();
+            core.nic().unwrap().report(core).may_return_late
+        };
+        for (driver, id, expected) in
+            [("net_ice", 0x1592, false), ("net_i40e", 0x1572, false), ("net_i40e", 0x15ff, true)]
+        {
+            core.override_driver(Driver::for_model(driver, Some(id), ""));
+            assert_eq!(is_late(&core), expected, "{id:x}");
+        }
+        core.nic().unwrap().recovery(&core, |recovery| recovery.record_restore(0));
+        assert!(!is_late(&core));
+        core.set_link_down().unwrap();
+        assert!(is_late(&core), "the next cable may be another");
     }
 
     #[test]
