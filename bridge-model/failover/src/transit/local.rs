@@ -86,7 +86,9 @@ impl LocalTransit {
             let bounced = cable
                 .follow(now, timing, ends, |_| duty(left, linked, readings.elsewhere.get(gateway)));
             actions.extend(
-                bounced.iter().map(|id| Action::Bounce(*id, "the other transit trunk is down")),
+                bounced
+                    .iter()
+                    .map(|id| Action::BounceIfQuick(*id, "the other transit trunk is down")),
             );
         }
     }

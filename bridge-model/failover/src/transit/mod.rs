@@ -90,6 +90,8 @@ pub(crate) enum Action {
     Watch(InterfaceId, bool),
     /// Take this link down for [`Timing::LINK_BOUNCE`], for this reason.
     Bounce(InterfaceId, &'static str),
+    /// A bounce that only saves the tree time. Skip it if the link may return late.
+    BounceIfQuick(InterfaceId, &'static str),
     /// Send a hello to this host over the underlay.
     Send(Name, Hello),
     /// Give the workers the gate of this virtual interface.

@@ -327,8 +327,9 @@ impl Session {
     /// forwards is spared, because a bounce would stop it.
     fn cut(&mut self, now: Duration, actions: &mut Vec<Action>) {
         if self.tree.is_near_passive(now) && self.active().is_empty() {
-            actions
-                .extend(self.devices.iter().map(|id| Action::Bounce(*id, "the pseudowire is cut")));
+            actions.extend(
+                self.devices.iter().map(|id| Action::BounceIfQuick(*id, "the pseudowire is cut")),
+            );
             self.set_connected(now, false);
             self.set_connected(now, true);
         }

@@ -128,7 +128,7 @@ impl Pair {
             match action {
                 Action::Gate(id, gate) => self.gates[end] = (id, gate),
                 Action::Rerouted(_) => self.reroutes[end] += 1,
-                Action::Bounce(..) => self.bounces[end] += 1,
+                Action::BounceIfQuick(..) => self.bounces[end] += 1,
                 Action::Send(_, hello) if gets[other].contains(&Hellos) => {
                     self.machines[other]
                         .handle(now, Event::Hello(Hello::parse(&hello.to_bytes()).unwrap()));

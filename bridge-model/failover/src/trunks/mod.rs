@@ -63,6 +63,8 @@ pub enum Action {
     Watch(InterfaceId, bool),
     /// Take this link down for [`LINK_BOUNCE`](crate::Timing::LINK_BOUNCE), for this reason.
     Bounce(InterfaceId, &'static str),
+    /// A bounce that only saves the tree time. Skip it if the link may return late.
+    BounceIfQuick(InterfaceId, &'static str),
     /// Give the workers the gate of this virtual interface.
     Gate(InterfaceId, Gate),
     Send(Packet),
@@ -344,6 +346,7 @@ impl Trunks {
             Some(match action {
                 transit::Action::Watch(id, is_watched) => Action::Watch(id, is_watched),
                 transit::Action::Bounce(id, why) => Action::Bounce(id, why),
+                transit::Action::BounceIfQuick(id, why) => Action::BounceIfQuick(id, why),
                 transit::Action::Gate(id, gate) => Action::Gate(id, gate),
                 transit::Action::Send(host, hello) => Action::Send(Packet::Hello { host, hello }),
                 transit::Action::Relay(trunk, frame) => Action::Send(Packet::Bpdu { trunk, frame }),

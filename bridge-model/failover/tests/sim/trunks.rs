@@ -211,7 +211,7 @@ impl DataPlane {
             match action {
                 Action::Watch(id, true) => watch.watched.extend([id]),
                 Action::Watch(id, false) => watch.watched.retain(|other| *other != id),
-                Action::Bounce(id, why) => {
+                Action::Bounce(id, why) | Action::BounceIfQuick(id, why) => {
                     io.outputs.push(Output::Note(format!("bounces {id:?}: {why}")));
                     watch.bounces.insert(id, io.own + Timing::LINK_BOUNCE);
                 }

@@ -39,6 +39,9 @@ impl TrunkDriver {
             match action {
                 Action::Watch(id, is_watched) => self.links.set_transit(id, is_watched),
                 Action::Bounce(id, why) => self.bounces.begin(interfaces, id, now, why),
+                Action::BounceIfQuick(id, why) => {
+                    self.bounces.begin_if_quick(interfaces, id, now, why);
+                }
                 Action::Gate(id, gate) => self.gates.extend([(id, gate)]),
                 Action::Send(packet) => self.outbox.push(packet),
             }
