@@ -5,6 +5,7 @@
 
 mod checks;
 mod frames;
+mod link_remedy;
 mod load;
 mod port;
 mod suite;

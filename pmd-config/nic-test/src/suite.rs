@@ -12,7 +12,7 @@ use rte_rs::Eal;
 use crate::checks::{self, Outcome};
 use crate::frames::{self, CUSTOMER_TAG, MIN_PAYLOAD, SERVICE_TAG, data};
 use crate::port::{Bench, Port};
-use crate::{JUMBO_MTU, STANDARD_MTU, load};
+use crate::{JUMBO_MTU, STANDARD_MTU, link_remedy, load};
 
 const REPORT_IT: &str =
     "update the NIC's firmware; if that does not help, report this output as a bug";
@@ -21,7 +21,7 @@ type Run = dyn Fn(&mut Port<'_>, &mut Port<'_>) -> Outcome;
 
 struct Check {
     subject: &'static str,
-    remedy: &'static str,
+    remedy: String,
     run: Box<Run>,
 }
 
@@ -32,9 +32,9 @@ impl Check {
     fn new(
         subject: &'static str,
         run: impl Fn(&mut Port<'_>, &mut Port<'_>) -> Outcome + 'static,
-        remedy: &'static str,
+        remedy: &str,
     ) -> Self {
-        Self { subject, remedy, run: Box::new(run) }
+        Self { subject, remedy: remedy.to_owned(), run: Box::new(run) }
     }
 
     fn frames(subject: &'static str, frames: Vec<Vec<u8>>, remedy: &'static str) -> Self {
@@ -53,7 +53,7 @@ impl Check {
         match outcome {
             Ok(text) => fact(self.subject, text),
             Err(text) => {
-                Finding { severity, fix: Some(self.remedy.to_owned()), ..fact(self.subject, text) }
+                Finding { severity, fix: Some(self.remedy.clone()), ..fact(self.subject, text) }
             }
         }
     }
@@ -116,13 +116,15 @@ fn basics(duration: Duration) -> Vec<Check> {
             checks::receive_errors,
             "check the cable, the optics and `fec`",
         ),
-        // Last, because the link may not return.
-        Check::new(
-            "link down and up",
-            checks::link_down_and_up,
-            "use LACP on this port, so that the switch notices a stalled gateway",
-        ),
     ]
+}
+
+fn link_down_and_up(ports: &[Port<'_>; 2]) -> Check {
+    let remedy =
+        |port: &Port<'_>| link_remedy::of(&port.device.info().name, port.device.nic().as_ref());
+    let mut remedies: Vec<String> = ports.iter().map(remedy).collect();
+    remedies.dedup();
+    Check::new("link down and up", checks::link_down_and_up, &remedies.join("; "))
 }
 
 fn features() -> [Feature; 3] {
@@ -204,7 +206,7 @@ fn progress_bar(checks: usize) -> ProgressBar {
 pub(crate) fn run(bench: &Bench<'_>, host: &Host, duration: Duration) -> Vec<Finding> {
     let (basics, features, planned) =
         (basics(duration), features(), &bench.runtime.plan.interfaces);
-    let bar = progress_bar(1 + basics.len() + features.len());
+    let bar = progress_bar(2 + basics.len() + features.len());
     let begin = |check: &Check| {
         bar.set_message(check.subject);
         bar.inc(1);
@@ -234,7 +236,9 @@ pub(crate) fn run(bench: &Bench<'_>, host: &Host, duration: Duration) -> Vec<Fin
     if connected.is_err() {
         return report;
     }
-    for check in basics.iter().take_while(|check| begin(check)) {
+    // The link check is last, because the link may not return.
+    let link = link_down_and_up(&ports);
+    for check in basics.iter().chain([&link]).take_while(|check| begin(check)) {
         report.push(check.finding(check.both_ways(&mut ports), Severity::Fail));
     }
     drop(ports);

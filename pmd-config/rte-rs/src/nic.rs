@@ -28,7 +28,7 @@ pub use x722::late_link_loses_mtu;
 pub const CONTROL_DESCRIPTORS: u16 = 256;
 
 /// Operating state of a started NIC.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NicReport {
     /// Link speed in Mbit/s at the last poll; `None` if the link is down or the speed is unknown.
     pub speed_mbps: Option<u32>,
