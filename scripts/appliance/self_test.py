@@ -38,7 +38,9 @@ def run(bench: Bench) -> None:
     bench.report.line(done.stdout)
     check("two igb ports pass, and the report names their model and driver", done, 0,
           "8086:10c9", "net_e1000_igb", "ok short frames", "ok backlog", "ok link down and up", "ok jumbo frames",
-          "ok checksums", "ok RSS")
+          "ok checksums", "ok RSS 64 VXLAN")
+    check("RSS is tried behind tags and GRE, and a lack of it is only a warning", done, 0,
+          "ok RSS, one tag", "RSS, two tags", "RSS, 802.1ad", "warn RSS, GRE", "the port is usable")
     for name in _IGB:
         vm.set_link(name, up=False)
     check("a pulled cable is named", _test(vm, _IGB), _PROBLEMS, "FAIL cable", "no carrier")

@@ -37,12 +37,18 @@ pub(crate) fn checksums(from: &mut Port<'_>, to: &mut Port<'_>) -> Outcome {
     }
 }
 
-pub(crate) fn rss(from: &mut Port<'_>, to: &mut Port<'_>) -> Outcome {
-    let queue = |flow| Some(from.deliver(to, &[frames::vxlan(flow)])?.queue);
+/// Sends `frame` of many flows, which the outcome calls `kind`.
+pub(crate) fn rss(
+    from: &mut Port<'_>,
+    to: &mut Port<'_>,
+    kind: &str,
+    frame: fn(u16) -> Vec<u8>,
+) -> Outcome {
+    let queue = |flow| Some(from.deliver(to, &[frame(flow)])?.queue);
     let queues: Option<BTreeSet<u16>> = (FIRST_FLOW..FIRST_FLOW + FLOWS).map(queue).collect();
-    match queues.ok_or("a VXLAN packet is lost or changed")?.len() {
-        1 => Err(format!("{FLOWS} VXLAN flows all use one queue")),
-        count => Ok(format!("{FLOWS} VXLAN flows use {count} queues")),
+    match queues.ok_or_else(|| format!("a {kind} packet is lost or changed"))?.len() {
+        1 => Err(format!("{FLOWS} {kind} flows all use one queue")),
+        count => Ok(format!("{FLOWS} {kind} flows use {count} queues")),
     }
 }
 

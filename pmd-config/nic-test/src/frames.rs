@@ -1,6 +1,6 @@
 //! The frames of the test. Their unicast addresses are no NIC's own, so they need promiscuous mode.
 
-use etherparse::PacketBuilder;
+use etherparse::{IpHeaders, IpNumber, PacketBuilder, PacketBuilderStep};
 
 const SOURCE: [u8; 6] = [0x02, 0x53, 0x4c, 0x54, 0, 1];
 const DESTINATION: [u8; 6] = [0x02, 0x53, 0x4c, 0x54, 0, 2];
@@ -57,17 +57,36 @@ pub(crate) fn bpdu() -> Vec<u8> {
     reserved(0x00, &[&[0, 39, 0x42, 0x42, 3], &[0, 0, 2, 2, 0], &[0xf0, 0], &SOURCE], 60)
 }
 
+fn ipv4() -> PacketBuilderStep<IpHeaders> {
+    PacketBuilder::ethernet2(SOURCE, DESTINATION).ipv4([198, 18, 0, 1], [198, 18, 0, 2], 1)
+}
+
+fn udp(flow: u16, port: u16, payload: &[u8]) -> Vec<u8> {
+    let mut frame = Vec::new();
+    // Only a payload that is too long for IPv4 fails.
+    let _ = ipv4().udp(flow, port).write(&mut frame, payload);
+    frame
+}
+
+/// An end host's UDP packet behind `tags`. Its source port is `flow`.
+pub(crate) fn datagram(tags: &[[u8; 4]], flow: u16) -> Vec<u8> {
+    let frame = udp(flow, 9, &[7; 32]);
+    let (addresses, rest) = frame.split_at(DESTINATION.len() + SOURCE.len());
+    [addresses, tags.as_flattened(), rest].concat()
+}
+
+/// A GRE packet with key 1. Only its inner source port depends on `flow`, as in one tunnel of one bridge.
+pub(crate) fn gre(flow: u16) -> Vec<u8> {
+    let payload = [&[0x20, 0, 0x65, 0x58, 0, 0, 0, 1], &datagram(&[], flow)[..]].concat();
+    let mut frame = Vec::new();
+    // Only a payload that is too long for IPv4 fails.
+    let _ = ipv4().write(&mut frame, IpNumber::GRE, &payload);
+    frame
+}
+
 /// A VXLAN packet with a UDP checksum. Its outer and inner source ports are `flow`.
 pub(crate) fn vxlan(flow: u16) -> Vec<u8> {
-    let udp = |port, payload: &[u8]| {
-        let ip =
-            PacketBuilder::ethernet2(SOURCE, DESTINATION).ipv4([198, 18, 0, 1], [198, 18, 0, 2], 1);
-        let mut frame = Vec::new();
-        // Only a payload that is too long for IPv4 fails.
-        let _ = ip.udp(flow, port).write(&mut frame, payload);
-        frame
-    };
-    udp(4789, &[&[8, 0, 0, 0, 0, 0, 1, 0], &udp(9, &[7; 32])[..]].concat())
+    udp(flow, 4789, &[&[8, 0, 0, 0, 0, 0, 1, 0], &datagram(&[], flow)[..]].concat())
 }
 
 /// A VXLAN packet in which only the outer UDP checksum is wrong.
@@ -76,4 +95,25 @@ pub(crate) fn damaged_vxlan(flow: u16) -> Vec<u8> {
     let mut frame = vxlan(flow);
     frame[VNI_AT] ^= 1;
     frame
+}
+
+#[cfg(test)]
+mod tests {
+    use etherparse::PacketHeaders;
+
+    use super::*;
+
+    /// A malformed frame would go to one queue, and the NIC would get the blame.
+    #[test]
+    fn flow_can_be_parsed_behind_tags_and_gre() {
+        let tunnelled = gre(77);
+        let outer = PacketHeaders::from_ethernet_slice(&tunnelled).unwrap();
+        let inner = outer.payload.slice()[8..].to_vec();
+        for frame in
+            [datagram(&[CUSTOMER_TAG], 77), datagram(&[SERVICE_TAG, CUSTOMER_TAG], 77), inner]
+        {
+            let transport = PacketHeaders::from_ethernet_slice(&frame).unwrap().transport;
+            assert_eq!(transport.unwrap().udp().unwrap().source_port, 77);
+        }
+    }
 }

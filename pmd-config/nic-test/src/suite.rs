@@ -10,7 +10,7 @@ use pmd_config::probe::Host;
 use rte_rs::Eal;
 
 use crate::checks::{self, Outcome};
-use crate::frames::{self, CUSTOMER_TAG, MIN_PAYLOAD, SERVICE_TAG, data};
+use crate::frames::{self, CUSTOMER_TAG, MIN_PAYLOAD, SERVICE_TAG, data, datagram};
 use crate::port::{Bench, Port};
 use crate::{JUMBO_MTU, STANDARD_MTU, link_remedy, load};
 
@@ -26,7 +26,12 @@ struct Check {
 }
 
 /// A check for which the ports are opened again, with other settings.
-type Feature = (fn(&mut PlannedInterface), Check);
+struct Feature {
+    change: fn(&mut PlannedInterface),
+    check: Check,
+    /// Checks that follow if `check` passes. A port is usable without them, so they only warn.
+    extras: Vec<Check>,
+}
 
 impl Check {
     fn new(
@@ -39,6 +44,15 @@ impl Check {
 
     fn frames(subject: &'static str, frames: Vec<Vec<u8>>, remedy: &'static str) -> Self {
         Self::new(subject, move |from, to| checks::all_arrive(from, to, &frames), remedy)
+    }
+
+    fn rss(
+        subject: &'static str,
+        kind: &'static str,
+        frame: fn(u16) -> Vec<u8>,
+        remedy: &str,
+    ) -> Self {
+        Self::new(subject, move |from, to| checks::rss(from, to, kind, frame), remedy)
     }
 
     fn both_ways(&self, [a, b]: &mut [Port<'_>; 2]) -> Outcome {
@@ -130,21 +144,57 @@ fn link_down_and_up(ports: &[Port<'_>; 2]) -> Check {
 fn features() -> [Feature; 3] {
     let jumbo = vec![data(&[CUSTOMER_TAG], JUMBO_MTU)];
     [
-        (
-            |port| port.mtu = JUMBO_MTU,
-            Check::frames("jumbo frames", jumbo, "keep `mtu` below 9000"),
-        ),
-        (
-            |port| port.nic.rx_checksum = true,
-            Check::new("checksums", checks::checksums, "leave `rx_checksum` off"),
-        ),
-        (
-            use_two_queues,
-            Check::new(
+        Feature {
+            change: |port| port.mtu = JUMBO_MTU,
+            check: Check::frames("jumbo frames", jumbo, "keep `mtu` below 9000"),
+            extras: Vec::new(),
+        },
+        Feature {
+            change: |port| port.nic.rx_checksum = true,
+            check: Check::new("checksums", checks::checksums, "leave `rx_checksum` off"),
+            extras: Vec::new(),
+        },
+        Feature {
+            change: use_two_queues,
+            check: Check::rss(
                 "RSS",
-                checks::rss,
+                "VXLAN",
+                frames::vxlan,
                 "use another port for an underlay that needs several workers",
             ),
+            extras: rss_behind_headers(),
+        },
+    ]
+}
+
+fn rss_behind_headers() -> Vec<Check> {
+    let remedy = |traffic: &str, or: &str| {
+        format!("the port is usable, but one worker gets {traffic}; if that is too slow, {or}")
+    };
+    vec![
+        Check::rss(
+            "RSS, one tag",
+            "tagged",
+            |flow| datagram(&[CUSTOMER_TAG], flow),
+            &remedy("all tagged frames", "use another NIC"),
+        ),
+        Check::rss(
+            "RSS, two tags",
+            "double-tagged",
+            |flow| datagram(&[CUSTOMER_TAG; 2], flow),
+            &remedy("all QinQ frames", "use another NIC"),
+        ),
+        Check::rss(
+            "RSS, 802.1ad",
+            "service-tagged",
+            |flow| datagram(&[SERVICE_TAG, CUSTOMER_TAG], flow),
+            &remedy("the QinQ frames of a trunk with `tpid` 0x88a8", "use another NIC"),
+        ),
+        Check::rss(
+            "RSS, GRE",
+            "GRE",
+            frames::gre,
+            &remedy("all of a GRE tunnel", "use VXLAN, or a NIC with `inner_rss`"),
         ),
     ]
 }
@@ -245,12 +295,18 @@ pub(crate) fn run(bench: &Bench<'_>, host: &Host, duration: Duration) -> Vec<Fin
 
     // A kernel interface is not expected to have a NIC's features.
     let severity = if planned.iter().all(is_nic) { Severity::Fail } else { Severity::Warn };
-    for (change, check) in features.iter().take_while(|(_, check)| begin(check)) {
+    for Feature { change, check, extras } in features.iter().take_while(|one| begin(&one.check)) {
+        let mut further = Vec::new();
         let outcome = bench.open(*change).and_then(|mut ports| {
             cable.both_ways(&mut ports)?;
-            check.both_ways(&mut ports)
+            let found = check.both_ways(&mut ports)?;
+            for extra in extras {
+                further.push(extra.finding(extra.both_ways(&mut ports), Severity::Warn));
+            }
+            Ok(found)
         });
         report.push(check.finding(outcome, severity));
+        report.append(&mut further);
     }
     report
 }
