@@ -58,9 +58,9 @@ class Neutron(Programs):
         super().__init__(lab, namespace, "neutron")
         self._virtual = Path(pypi.python("openstack")).parents[1]
         self.configuration = self.folder / "neutron.conf"
-        self.configuration.write_text(configuration + _CONFIGURATION.format(
+        self.configuration.write_text(_CONFIGURATION.format(
             environment=self._virtual, folder=self.folder, north=central.environment["OVN_NB_DB"],
-            south=central.environment["OVN_SB_DB"]))
+            south=central.environment["OVN_SB_DB"]) + configuration)
         (self.folder / "policy.yaml").write_text("{}\n")
         self.environment = central.environment | {
             "PATH": f"{self._virtual}/bin:{os.environ['PATH']}:/usr/sbin", "PYTHONPATH": pypi.install_client(lab.path("client")),

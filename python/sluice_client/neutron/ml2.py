@@ -23,7 +23,7 @@ from oslo_config import cfg
 from oslo_log import log
 
 from ..errors import NoAnswer, SluiceError
-from . import reconciler
+from . import generic_switch, reconciler
 from .plan import Vlan
 from .subports import SubportGuard
 
@@ -43,6 +43,11 @@ class BindingRefused(exceptions.Conflict):
 
 class BindingUnconfirmed(exceptions.ServiceUnavailable):
     message = BindingRefused.message
+
+
+class SecondGateway(exceptions.Conflict):
+    message = ("Port %(port)s cannot be bound to VLAN %(vid)s: its network has type vxlan, so networking-generic-switch would "
+               "set up EVPN on switch %(switch)s, as a second gateway beside Sluice. Use a network of type geneve.")
 
 
 class MechanismDriver(api.MechanismDriver):
@@ -96,16 +101,19 @@ class MechanismDriver(api.MechanismDriver):
                     outcomes[vlan] = error
 
     def _check_binding(self, context: Any) -> None:
-        """Raises if the binding would put the server into a VLAN that may lead to another network."""
+        """Raises if the binding would put the server into a VLAN that may lead to another network, or have a second gateway."""
         port, bottom = context.current, context.binding_levels[-1]
         segment = bottom[api.BOUND_SEGMENT]
         names = {"port": port["id"], "vid": segment[api.SEGMENTATION_ID]}
         # Without a VLAN below it, networking-generic-switch takes the overlay's VNI for a VLAN.
-        if self._gateway_bridges and bottom[api.BOUND_DRIVER] == "genericswitch" and segment[api.NETWORK_TYPE] in _OVERLAYS:
+        if self._gateway_bridges and bottom[api.BOUND_DRIVER] == generic_switch.DRIVER and segment[api.NETWORK_TYPE] in _OVERLAYS:
             raise BindingRefused(**names, cause="no VLAN was bound; check physical_network in the binding profile")
         self._subports.check(context.plugin_context.session, segment[api.PHYSICAL_NETWORK],
                              port.get("trunk_details", {}).get("sub_ports", ()))
         if vlan := self._gateway_vlan(context.binding_levels):
+            is_vxlan = context.top_bound_segment[api.NETWORK_TYPE] == constants.TYPE_VXLAN
+            if is_vxlan and (switch := generic_switch.evpn_switch(port)):
+                raise SecondGateway(**names, switch=switch)
             error = getattr(context.plugin_context, "sluice_outcomes", {}).get(vlan, "it is not on the port's physical network")
             if error is not None:
                 raise (BindingUnconfirmed if isinstance(error, NoAnswer) else BindingRefused)(**names, cause=error)

@@ -17,10 +17,17 @@ PROVIDER_VID = 3000
 _CONFIGURATION = f"""
 [DEFAULT]
 service_plugins = ovn-router,segments,l2gw,trunk
+[ml2]
+type_drivers = geneve,vxlan,vlan,flat
 [ml2_type_vlan]
 network_vlan_ranges = rack1:{VID}:{VID}
 [genericswitch:tor]
 device_type = netmiko_fake
+# A model with EVPN. No command may reach it, so nothing listens.
+[genericswitch:leaf]
+device_type = netmiko_arista_eos
+ip = 127.0.0.1
+ngs_manage_vlans = false
 """
 
 
@@ -32,6 +39,7 @@ def run(report: Report) -> None:
         red, blue = (neutron.create("network", name=name)["id"] for name in ("red", "blue"))
         provider = neutron.create("network", **{"provider:network_type": "vlan", "provider:physical_network": "rack1",
                                                 "provider:segmentation_id": PROVIDER_VID})["id"]
+        _vxlan(report, cloud)
         _refusals(report, cloud, red)
         _, port = _bind(cloud, red, "first")
         _check_active(report, cloud, port, "first")
@@ -71,6 +79,18 @@ def _check_closed(report: Report, cloud: Cloud, when: str, answer: tuple[int, di
     found = (status, port["status"], _vlans(cloud, port["binding:host_id"]))
     report.check(f"{when}: the port stays unbound and DOWN, and the switch is untouched",
                  found == (expected, "DOWN", set()) and port["binding:vif_type"] != "other", (found, port))
+
+
+def _vxlan(report: Report, cloud: Cloud) -> None:
+    neutron = cloud.neutron
+    network = neutron.create("network", **{"provider:network_type": "vxlan", "provider:segmentation_id": 2000})["id"]
+    status, port = _bind(cloud, network, "evpn", switch="leaf")
+    _check_closed(report, cloud, "the switch driver would set up EVPN", (status, port), 409)
+    report.check("the refusal names switch and remedy", re.search("switch leaf.*type geneve", port["error"]), port["error"])
+    _check_active(report, cloud, _bind(cloud, network, "no-evpn", port=port)[1], "no-evpn")
+    neutron.call("DELETE", f"ports/{port['id']}")
+    neutron.call("DELETE", f"networks/{network}")
+    report.check("the link goes with its network", wait_until(lambda: not cloud.links(), 2 * PATIENCE, 1))
 
 
 def _refusals(report: Report, cloud: Cloud, network: str) -> None:
