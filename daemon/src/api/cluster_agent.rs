@@ -34,6 +34,7 @@ use wire::probe::Envelope;
 use crate::api::change_notes::check_offline_edit;
 use crate::api::forwarding;
 use crate::api::local_host::{Local, read_site};
+use crate::api::newest_state::is_newest;
 use crate::control::{ControlHandle, ReportedRevision, SiteSource};
 use crate::drivers::failover::LeaseKeeper;
 use crate::state::{ClusterView, Shared};
@@ -200,7 +201,7 @@ impl Agent {
         self.resign_if_unfit(state);
         // After a crash the store does not know that its last entries are committed. Until a leader confirms them, keep
         // running the site file, which is a copy of the last committed revision.
-        if state.revision < self.shared.site().revision && !self.is_newest(state).await {
+        if state.revision < self.shared.site().revision && !is_newest(&self.cluster, state).await {
             self.retry_in = Some(0);
             // A single host confirms them itself, so its API need not start with an outdated site and history.
             return state.members.iter().count() > 1;
@@ -221,15 +222,6 @@ impl Agent {
             Err(_) => Some(RETRY_TICKS),
         };
         true
-    }
-
-    /// Whether `state` has the revision of the whole local log, and that log is committed.
-    async fn is_newest(&self, state: &Replicated) -> bool {
-        let status = self.cluster.status();
-        // The followed copy of the state trails the Raft node's.
-        status.leader.is_some()
-            && status.applied_index >= status.last_index
-            && !self.cluster.read().await.is_ok_and(|newest| newest.revision > state.revision)
     }
 
     /// Counts down one tick. Returns true when the newest revision is due for a retry.

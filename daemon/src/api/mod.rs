@@ -8,6 +8,7 @@ pub mod forwarding;
 pub mod interfaces;
 pub mod local_host;
 pub mod metrics;
+mod newest_state;
 pub mod recovery;
 mod reload;
 pub mod service;

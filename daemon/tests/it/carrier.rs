@@ -1,8 +1,10 @@
 //! Tests of the link watchdog: trunks lose carrier when the daemon dies or stalls.
 
 use std::fs;
+use std::process::Command;
 
 use nix::sys::signal::{Signal, kill};
+use nix::sys::socket::{AddressFamily, SockFlag, SockType, socketpair};
 use pmd_config::bring_up;
 use pmd_config::node::NodeFile;
 use pmd_config::probe::Environment;
@@ -102,6 +104,27 @@ fn killed_daemon_drops_trunk_carrier_until_restarted() {
         gateway.start().wait_forwarding(2);
     }
     gateway.stop();
+}
+
+/// The test sends the daemon's heartbeats itself, because no signal could be timed to fall between two of them.
+#[test]
+fn stall_right_after_a_bounce_takes_the_transit_link_down_again() {
+    enter_new_namespaces();
+    let _cable = Wire::cable("eth1", "p1");
+    let link = nix::net::if_::if_nametoindex("eth1").unwrap();
+    let (channel, far_end) =
+        socketpair(AddressFamily::Unix, SockType::SeqPacket, None, SockFlag::SOCK_CLOEXEC).unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_sluiced"));
+    let mut watchdog = command.arg("--guard-carrier").stdin(far_end).spawn().unwrap();
+    // The heartbeat holds the link down. It lists it as an MLAG link too, whose time-out is the shorter one.
+    nix::unistd::write(&channel, format!("0 5 {link} {link} {link} {link}").as_bytes()).unwrap();
+    wait_carrier("p1", false);
+
+    ip("link set eth1 up");
+
+    wait_carrier("p1", false);
+    drop(channel);
+    watchdog.wait().unwrap();
 }
 
 #[test]

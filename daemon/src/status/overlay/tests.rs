@@ -99,6 +99,19 @@ fn unresolved_next_hop_is_reported_after_a_grace_period() {
     assert!(message.contains("use it: 1, without another path: 1"), "{message}");
 }
 
+#[test]
+fn unresolved_next_hop_of_a_silent_member_fails_no_other_host() {
+    use crate::state::conditions::Severity::{Error, Warning};
+    let shared = shared();
+    show(&shared, vec![neighbor(NeighborState::Failed, 0)]);
+    for (silent, expected) in [(vec![], Error), (vec!["gw-b".parse().unwrap()], Warning)] {
+        shared.observed.lock().cluster.silent = silent;
+        let list = crate::status::conditions(&shared, NOW);
+        let hop = list.iter().find(|one| one.reason == Reason::NeighborUnresolved);
+        assert_eq!(hop.map(|one| one.severity), Some(expected), "{list:?}");
+    }
+}
+
 /// Returns the first condition while the BFD session with `peer` has expired.
 fn expired(peer: &str, hops: Hops) -> Condition {
     let shared = host(&SITE.replace("198.51.100.9", "192.0.2.9"), &["up0", "vm1", "vm2"]);
