@@ -23,7 +23,6 @@ mod publisher;
 mod punts;
 mod reuse;
 mod shared_lags;
-mod silent_lag_members;
 mod site_file;
 mod trunks;
 mod tunnel_probes;
@@ -57,7 +56,6 @@ use self::punts::Punts;
 pub use self::reuse::ReportedRevision;
 use self::reuse::Reuse;
 use self::shared_lags::SharedLags;
-use self::silent_lag_members::SilentLagMembers;
 use self::site_file::SiteFileDriver;
 pub use self::site_file::{EditCheck, SiteSource};
 use crate::drivers::dpdk_log::DpdkLog;
@@ -127,7 +125,6 @@ struct Control {
     links: LinkPoller,
     lldp: Lldp,
     shared_lags: SharedLags,
-    silent_lag_members: SilentLagMembers,
     suppressing: Domains,
     /// Lock order: after the learner's lock, before the gateway's. Never held during a compile.
     trunks: Arc<Mutex<TrunkWatch>>,
@@ -165,7 +162,6 @@ pub fn spawn(parts: Parts) -> std::io::Result<(ControlHandle, JoinHandle<Vec<Sto
         links: LinkPoller::new(shared(), parts.monitor, parts.ticks_per_second),
         lldp: Lldp::default(),
         shared_lags: SharedLags::default(),
-        silent_lag_members: SilentLagMembers::default(),
         suppressing: Domains::default(),
         trunks,
         protocol: parts.protocol,
@@ -195,8 +191,7 @@ impl Control {
         }
         drop(stand_in);
         self.publisher.cancel_replies();
-        self.trunks.lock().driver.open(&self.shared.interfaces.all(), Duration::MAX);
-        self.silent_lag_members.bounces.end_due(&self.shared.interfaces.all(), Duration::MAX);
+        self.trunks.lock().end_bounces();
         self.failover.stop();
         // Stop the protocols first, so that their final frames go out with the workers' last frames.
         self.lldp.stop(&self.shared, &self.protocol);
@@ -291,7 +286,6 @@ impl Control {
         self.follow_protection(now);
         self.follow_leases();
         self.shared_lags.exchange(now, &self.shared, &self.failover.keeper, &self.protocol);
-        self.silent_lag_members.tick(&self.shared);
         self.follow_peers();
         self.follow_fabric();
         self.follow_learner();

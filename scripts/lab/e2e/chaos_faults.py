@@ -229,6 +229,7 @@ def _silenced(switch_port, trunk, direction):
 def silent_trunk(chaos):
     rack, name, direction = chaos.rack, chaos.victim(), chaos.draw.choice(list(_DIRECTIONS))
     chaos.note(f"frames {direction} the trunk of {name} are lost")
+    is_idle = name not in rack.forwarders().values()
     with contextlib.ExitStack() as repairs:
         # Neither continuity checks nor the loss of LACP may wait for a compile.
         with busy_control_thread(rack.process(name).pid):
@@ -236,7 +237,8 @@ def silent_trunk(chaos):
             if not rack.flows():
                 raise LabError("traffic does not return while the control thread is busy")
         chaos.expect_traffic()
-        chaos.expect_true_status("no-backup")
+        # A DF of all VLANs samples no floods, so it cannot tell a deaf backup from its own mute port.
+        chaos.expect_true_status("no-backup", *(["unknown"] if is_idle and direction == "to" else []))
 
 
 @fault(2, gap=("silent underlay",))

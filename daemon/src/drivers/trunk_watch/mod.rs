@@ -6,6 +6,7 @@
 mod driver;
 mod evidence;
 mod output;
+mod silent_lag_members;
 mod stand_in;
 
 use std::collections::BTreeSet;
@@ -29,6 +30,7 @@ use rtrb::Consumer;
 pub use self::driver::TrunkDriver;
 use self::evidence::Activity;
 use self::output::address;
+use self::silent_lag_members::SilentLagMembers;
 pub use self::stand_in::StandIn;
 use super::failover::LeaseKeeper;
 use super::protocols::FrameSender;
@@ -61,6 +63,7 @@ pub struct TrunkWatch {
     sender: FrameSender,
     rings: Rings,
     pub driver: TrunkDriver,
+    silent_lag_members: SilentLagMembers,
     /// The key of trunk probes.
     key: ClusterKey,
     /// Whether `key` is the cluster key. Until it is, only this host's trunks can verify each other's probes.
@@ -95,6 +98,7 @@ impl TrunkWatch {
             sender,
             rings,
             driver,
+            silent_lag_members: SilentLagMembers::default(),
             key: ClusterKey::new(secret),
             is_key_shared: false,
             watched: Activity::default(),
@@ -126,6 +130,13 @@ impl TrunkWatch {
         std::mem::take(&mut self.waiting)
     }
 
+    /// Brings up all bounced links, before the daemon stops.
+    pub fn end_bounces(&mut self) {
+        let interfaces = self.shared.interfaces.all();
+        self.driver.open(&interfaces, Duration::MAX);
+        self.silent_lag_members.bounces.end_due(&interfaces, Duration::MAX);
+    }
+
     fn handle(&mut self, now: Duration, event: Event<'_>) {
         self.driver.handle(now, &self.shared.interfaces.all(), event);
     }
@@ -147,6 +158,7 @@ impl TrunkWatch {
         self.waiting.samples.extend(samples);
         self.waiting.samples.truncate(MAX_WAITING);
         self.receive_messages(now, &site);
+        self.silent_lag_members.tick(&self.shared);
         self.tick(now, &site);
         if self.driver.machine.prober().is_due(now) {
             self.round(now, &site);
