@@ -367,7 +367,7 @@ conditions! {
     SwitchPortBlocked = "SWITCH_PORT_BLOCKED", Warning,
         meaning: "The switch port of a trunk has discarded frames for longer than spanning tree needs to open it. Bridge assurance and loop guard do that to a port that gets no BPDUs, and Sluice sends none of its own.",
         effect: "The trunk passes nothing in the VLANs of that tree. They are down unless another trunk works.",
-        remedy: "Turn bridge assurance and loop guard off on the switch port: see docs/setup/trunks.md#switch-ports. If they are off, look for root guard or a broken fibre.",
+        remedy: "Turn bridge assurance and loop guard off on the switch port: see docs/setup/trunks.md#guards-on-the-switch. If they are off, look for root guard or a broken fibre.",
         details: "Sluice reads this from the port's BPDUs. Those of 802.1D do not tell a port's state.";
     TreeConverging = "TREE_CONVERGING", Warning,
         meaning: "The BPDUs on a trunk show that spanning tree is about to open a port that these VLANs may need.",

@@ -22,6 +22,7 @@ pub(super) enum Claims {
 pub(super) struct Join {
     /// The far port's newest BPDU of each tree.
     held: BTreeMap<TreeId, (Message, Vec<u8>)>,
+    holding_since: Option<Duration>,
     /// Since when nothing speaks against the release.
     safe_since: Option<Duration>,
     pub(super) released_at: Option<Duration>,
@@ -67,6 +68,11 @@ impl Join {
         })
     }
 
+    /// Waits no longer than it takes to see each tree, because the far end has released and its port may be blocked.
+    pub(super) const fn catch_up(&mut self) {
+        self.safe_since = self.holding_since;
+    }
+
     /// Returns the BPDUs for the near port, once their release has been safe for a lap.
     pub(super) fn release(
         &mut self,
@@ -74,6 +80,7 @@ impl Join {
         tree: &Tree,
         claims: Claims,
     ) -> Vec<(Message, Vec<u8>)> {
+        self.holding_since.get_or_insert(now);
         // A port that has only just opened may turn out to be mute.
         let is_safe = claims != Claims::OneWay && self.awaited(now, tree).is_none();
         self.safe_since = is_safe.then(|| self.safe_since.unwrap_or(now));
@@ -179,6 +186,17 @@ mod tests {
             (open(1), Frame::classic(2), true, "the winner has to fall back to 802.1D"),
         ] {
             assert_eq!(join(&[near], &[far]).2.len(), usize::from(is_delivered), "{why}");
+        }
+    }
+
+    #[test]
+    fn end_whose_port_opened_late_follows_the_release_of_the_other() {
+        let (mut join, mut tree, _) = join(&[Frame::rapid(1, DISCARDING)], &[open(2)]);
+        tree.record_near(NOW, &open(1).message());
+        for is_complete in [false, true] {
+            join.release(NOW, &tree, Claims::Heard);
+            assert_eq!(join.is_complete(NOW, &tree), is_complete);
+            join.catch_up();
         }
     }
 

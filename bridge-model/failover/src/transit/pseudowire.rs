@@ -130,7 +130,12 @@ impl Session {
     ) {
         let Some(message) = Message::parse(bpdu.frame) else { return };
         if self.devices.contains(&bpdu.interface) {
+            let is_first = !self.tree.has_heard(Side::Near);
             self.tree.record_near(now, &message);
+            // If a bounce has not reached the switch, its port begins to listen only when its last BPDU has aged out.
+            if let Some(port) = self.port.as_mut().filter(|_| is_first) {
+                port.up_since = port.up_since.max(now.saturating_sub(self.tree.hello_time));
+            }
         } else if bpdu.interface == self.plan.interface && self.state >= State::Listening {
             self.tree.far.record(now, &message);
             if bpdu.is_relayed {
@@ -268,6 +273,9 @@ impl Session {
         if far.state < State::Listening {
             self.join = Join::default();
             return State::Listening;
+        }
+        if has_reached_far {
+            self.join.catch_up();
         }
         // The far end may release first, and then cease to hear claims.
         let is_one_way = hears_claims != far.hears_claims && !has_reached_far;

@@ -13,6 +13,7 @@ gatewayBridges: [{name: gw, mode: stp-transparent, transit: true, pseudowire: tr
 trunks:
 - {name: west, gatewayBridge: gw, host: a, interface: p0}
 - {name: east, gatewayBridge: gw, host: b, interface: p1}
+vlans: [{vid: 10}]
 ";
 const STEP: Duration = Duration::from_millis(100);
 const WEST: usize = 0;
@@ -223,6 +224,20 @@ fn returning_port_sends_no_bpdu_across_until_it_forwards() {
         [30, 1].map(|time| pair.run(time, [&[Bpdus, Hellos], DESIGNATED])),
         ["nothing", "BPDUs"]
     );
+}
+
+#[test]
+fn port_that_missed_its_bounce_is_closed_until_it_has_aged_out_and_listened() {
+    let mut pair = Pair::joined(BLOCKED);
+    pair.set_link(WEST, Link::Down);
+    for (seconds, east, is_closed) in
+        [(20, BLOCKED, true), (29, &[Bpdus, Hellos], true), (2, &[Bpdus, Hellos], false)]
+    {
+        pair.run(seconds, [BLOCKED, east]);
+        let mut trunks = BTreeMap::new();
+        pair.machines[EAST].add_continuity(pair.now, &mut trunks);
+        assert_eq!(trunks["east"].blocked.len(), usize::from(is_closed));
+    }
 }
 
 #[test]
