@@ -197,6 +197,18 @@ fn longest_claim_round_trips_and_is_authentic_only_with_its_key() {
 }
 
 #[test]
+fn cl2_host_without_a_lease_listens_in_full_although_a_leased_sibling_answers() {
+    let mut net = Net::pair("");
+    net.nodes.remove(&1);
+    net.lease(2, Some(VlanSet::default()));
+    net.start(1, site(&[1, 2], 100, ""), Some(7));
+    for (steps, is_informed) in [(90, false), (40, true)] {
+        (0..steps).for_each(|_| net.step());
+        assert_eq!(net.nodes[&1].claims.segments[&name("gw")].is_informed, is_informed);
+    }
+}
+
+#[test]
 fn cl2_lone_gateway_forwards_at_once_but_one_with_silent_sibling_waits_hold_time() {
     let share = Net::pair("").counts()[0];
     for (gateways, before, after) in [(&[1][..], ALL, ALL), (&[1, 2], 0, share)] {

@@ -38,6 +38,7 @@ const RARE: &[(Class, u64)] = &[
     (Class::Span, 13),
     (Class::Span, 28),
     (Class::Span, 29),
+    (Class::Span, 48),
     (Class::Span, 69),
     (Class::Span, 245),
     (Class::SpanThree, 30),

@@ -3,7 +3,7 @@
 use crate::faults::Kind;
 use crate::site::{self, VOTERS};
 use crate::support::MS;
-use crate::traffic::{self, BROADCAST};
+use crate::traffic::{self, BROADCAST, Frame};
 use crate::world::{SimEvent, World};
 
 /// The index of the VLAN that [`Kind::Pruned`] removes from a switch port.
@@ -29,6 +29,11 @@ impl World {
     pub(crate) fn is_throttled(&mut self, port: usize) -> bool {
         let Some(percent) = self.storm().filter(|_| self.forwards(port, 0)) else { return false };
         self.random.below(100) < percent
+    }
+
+    /// Whether storm control lets no broadcast of `port` through.
+    pub(crate) fn is_flood_blocked(&self, port: usize, frame: Frame) -> bool {
+        frame.destination == BROADCAST && self.storm() == Some(100) && self.forwards(port, 0)
     }
 
     fn storm(&self) -> Option<u64> {

@@ -201,6 +201,7 @@ impl World {
                 SimEvent::Status => self.review_status(),
                 SimEvent::Storm => self.send_storm(),
                 SimEvent::Forge => self.forge(),
+                SimEvent::Switch(port, frame) if self.is_flood_blocked(port, frame) => {}
                 SimEvent::Switch(port, frame) => self.switch(port, frame),
                 SimEvent::Tree(event) => self.run_tree(event),
                 SimEvent::Traffic => self.send_traffic(),
