@@ -14,6 +14,7 @@ use crate::tree::{self, TreeError};
 /// A crate missing from this table fails the check: add it here first, with its reasons.
 const ALLOWED: &[(&str, &[&str])] = &[
     ("atomic-file", &[]),
+    ("shared-features", &[]),
     ("user-text", &[]),
     // `wire` parses addresses with the same text helpers as every other value.
     ("wire", &["user-text"]),
@@ -36,6 +37,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "cluster-security",
             "failover",
             "proto",
+            "shared-features",
         ],
     ),
     ("fabric", &["bridge-model"]),
@@ -51,7 +53,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("fwd-worker", &["bridge-model", "fwd", "rte-rs", "wire"]),
     // `loadgen` opens devices as a gateway does and uses addresses and tags, but none of the code that it measures.
     ("loadgen", &["bridge-model", "pmd-config", "rte-rs", "wire", "atomic-file"]),
-    ("cli", &["bridge-model", "proto", "atomic-file"]),
+    ("cli", &["bridge-model", "proto", "atomic-file", "shared-features"]),
     ("daemon", &DAEMON_DEPENDENCIES),
     ("perf", &["bridge-model", "fwd", "loadgen", "wire", "atomic-file"]),
     // `fuzz` uses every crate with a parser. It links DPDK for the node file, but never starts it.

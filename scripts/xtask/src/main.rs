@@ -4,6 +4,7 @@
 //! them.
 
 mod deps;
+mod features;
 mod tidy;
 mod tree;
 
@@ -13,9 +14,10 @@ use std::process::ExitCode;
 const USAGE: &str = "\
 usage: cargo run -p xtask -- COMMAND
 
-  deps    every dependency between crates of the workspace is one that the architecture allows
-  tidy    raw memory access in its home only, file lengths, left-overs, the daemon's layers, documentation that keeps up
-  check   both
+  deps      every dependency between crates of the workspace is one that the architecture allows
+  tidy      raw memory access in its home only, file lengths, left-overs, the daemon's layers, documentation that keeps up
+  check     both
+  features  `cargo install` compiles each crate once for the three programs
 ";
 
 fn main() -> ExitCode {
@@ -23,6 +25,7 @@ fn main() -> ExitCode {
     let findings = match command.as_str() {
         "deps" => deps::findings(),
         "tidy" => tidy::findings(),
+        "features" => features::findings(),
         "check" => deps::findings().and_then(|mut all| {
             all.extend(tidy::findings()?);
             Ok(all)

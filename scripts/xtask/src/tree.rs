@@ -12,6 +12,9 @@ pub(crate) enum TreeError {
     /// `cargo metadata` did not run.
     #[error("cannot read the workspace: {0}")]
     Metadata(#[from] cargo_metadata::Error),
+    /// `cargo tree` did not run.
+    #[error("cannot list the features with cargo tree: {0}")]
+    Features(String),
     /// A file that every check needs is missing.
     #[error("{path} cannot be read: {error}")]
     Read {
