@@ -5,10 +5,12 @@
 //! `sluice --endpoints unix:PATH cluster join TOKEN` adds it to a cluster.
 
 use std::collections::BTreeSet;
+use std::fs::{DirBuilder, File};
 use std::io::{self, Write as _};
 use std::net::SocketAddr;
 use std::ops::ControlFlow;
-use std::path::PathBuf;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -30,24 +32,28 @@ use tonic::service::Routes;
 
 use crate::api::{Api, Listener, LocalHost, condition};
 use crate::control_socket::{self, SocketError};
+use crate::host::reset::{self, ResetError};
 use crate::host::{Cluster, Options};
 use crate::metrics::{self, MemberMetrics, Scrape};
 
 /// How long requests in progress may take to finish at shutdown.
 const GRACE: Duration = Duration::from_secs(3);
 
+/// The file in the state folder that a running witness locks. The lock of the store is free while that is damaged.
+const LOCK: &str = "lock";
+
 /// A member of a Sluice cluster that votes and forwards nothing.
 #[derive(Debug, Parser)]
 #[command(name = "sluice-witness", version)]
 struct Arguments {
     /// Name of this member, unique in the cluster.
-    #[arg(long)]
-    name: Name,
+    #[arg(long, required_unless_present = "reset_cluster")]
+    name: Option<Name>,
     /// Directory for the store, keys and the audit log.
     #[arg(long, value_name = "DIR", default_value = "/var/lib/sluice-witness")]
     state: PathBuf,
     /// Address to listen on for other members. Repeat it for each management network.
-    #[arg(long, value_name = "ADDRESS:PORT", required = true)]
+    #[arg(long, value_name = "ADDRESS:PORT", required_unless_present = "reset_cluster")]
     listen: Vec<SocketAddr>,
     /// Address at which other members reach this host, if it differs from --listen. May be repeated.
     #[arg(long, value_name = "HOST:PORT")]
@@ -58,6 +64,9 @@ struct Arguments {
     /// Address to serve /metrics on for Prometheus, without TLS or authentication [default: none].
     #[arg(long, value_name = "ADDRESS:PORT")]
     metrics_listen: Option<SocketAddr>,
+    /// Make the stopped witness forget its cluster, and exit. Its store and keys are renamed, not deleted.
+    #[arg(long)]
+    reset_cluster: bool,
 }
 
 /// The entry point of `sluice-witness`. It is in the library so that the async code shared with the daemon is compiled
@@ -67,7 +76,11 @@ pub fn main() -> ExitCode {
         ControlFlow::Continue(arguments) => arguments,
         ControlFlow::Break(exit) => return exit,
     };
-    match run(arguments) {
+    let result = match arguments.name.clone() {
+        Some(name) if !arguments.reset_cluster => run(name, arguments),
+        _ => reset_cluster(&arguments.state).map_err(|why| why.to_string()),
+    };
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(why) => {
             // If stderr is closed, the exit code still reports the failure.
@@ -77,7 +90,27 @@ pub fn main() -> ExitCode {
     }
 }
 
-fn run(arguments: Arguments) -> Result<(), String> {
+fn reset_cluster(state: &Path) -> Result<(), ResetError> {
+    let _lock = reset::lock(&state.join(LOCK))?;
+    if !state.exists() {
+        return Err(ResetError::NoState(state.to_owned()));
+    }
+    let report = reset::run(state, None, wall())?;
+    // If stdout is closed, the exit code still reports the result.
+    let _ = writeln!(io::stdout(), "{report}");
+    Ok(())
+}
+
+/// Waits for a reset that is under way, and keeps out any other until the result is dropped.
+fn lock_state(state: &Path) -> io::Result<File> {
+    DirBuilder::new().recursive(true).mode(0o700).create(state)?;
+    let path = state.join(LOCK);
+    let file = File::open(&path).or_else(|_| File::create(&path))?;
+    file.lock_shared()?;
+    Ok(file)
+}
+
+fn run(name: Name, arguments: Arguments) -> Result<(), String> {
     let _log = crate::logging::start();
     check_addresses("--listen", &arguments.listen)?;
     check_addresses("--advertise", &arguments.advertise)?;
@@ -96,9 +129,13 @@ fn run(arguments: Arguments) -> Result<(), String> {
             "--metrics-listen {address}: give the metrics a port of their own, such as 7480"
         ));
     }
+    // A witness also starts on a full or read-only disk, and reports it.
+    let _lock = lock_state(&arguments.state).inspect_err(|error| {
+        tracing::warn!(%error, state = %arguments.state.display(), "cannot lock the state folder");
+    });
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| format!("cannot start: {error}"))?;
-    runtime.block_on(serve(arguments))
+    runtime.block_on(serve(name, arguments))
 }
 
 fn check_addresses<T: Ord + std::fmt::Display>(flag: &str, addresses: &[T]) -> Result<(), String> {
@@ -112,7 +149,7 @@ fn check_addresses<T: Ord + std::fmt::Display>(flag: &str, addresses: &[T]) -> R
     repeated.map_or(Ok(()), |address| Err(format!("{flag} {address} is given twice: remove one")))
 }
 
-async fn serve(arguments: Arguments) -> Result<(), String> {
+async fn serve(name: Name, arguments: Arguments) -> Result<(), String> {
     let stopped = stop_signals().map_err(|error| format!("cannot wait for signals: {error}"))?;
     let socket = arguments.socket.clone();
     let (listener, _socket_file) =
@@ -123,7 +160,7 @@ async fn serve(arguments: Arguments) -> Result<(), String> {
             }
         })?;
     let options = Options {
-        name: arguments.name,
+        name,
         role: MemberRole::Witness,
         version: env!("CARGO_PKG_VERSION").to_owned(),
         directory: arguments.state,

@@ -10,7 +10,7 @@ use cluster::logging;
 use daemon::drivers::link_watchdog;
 use daemon::startup::args::Args;
 use daemon::startup::exit::Exit;
-use daemon::startup::{host_setup, host_test, lifecycle, node_file};
+use daemon::startup::{host_setup, host_test, lifecycle, node_file, reset};
 
 /// Uses mimalloc as the allocator. A change to a large site allocates and frees some hundred thousand small objects,
 /// which takes 50% longer with the C library's allocator.
@@ -31,6 +31,11 @@ fn main() -> ExitCode {
             // If stdout is closed, the exit code still reports the result.
             let _ = writeln!(std::io::stdout(), "{text}");
             exit
+        })
+    } else if args.reset.reset_cluster {
+        reset::run(&args.config, &args.reset).map(|report| {
+            let _ = writeln!(std::io::stdout(), "{report}");
+            Exit::Ok
         })
     } else if args.setup.setup_host {
         host_setup::run(&args.config, &args.setup)

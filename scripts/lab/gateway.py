@@ -149,6 +149,10 @@ class Gateway:
         self.daemon.kill()
         self.daemon.wait(30)  # it may be in the middle of forcing its store to disk
 
+    def reset_cluster(self, *options: str) -> None:
+        """Makes the stopped daemon forget its cluster."""
+        run(os.environ["SLUICED"], "--config", self.node_file, "--reset-cluster", *options)
+
     def cli(self, *arguments, check=True, text=None, timeout=60):
         """Runs `sluice` against this node; on a machine that is busy elsewhere it has more patience."""
         command = [os.environ["SLUICE"], "--endpoints", f"unix:{self.socket}", *arguments]

@@ -112,11 +112,11 @@ conditions! {
         meaning: "This member cannot use its copy of the cluster's store.",
         effect: "Forwarding continues. This host refuses changes and does not vote. If the store has been open since the start, the host follows the other members in memory and takes part in fail-over.",
         remedy: "Free space for the `state` folder or make it writable; sluiced retries by itself. If the store is damaged or the host was removed, join again as the message describes.",
-        details: "A full or read-only file system is retried until it works. A damaged store has to be removed by hand, and the host then joins again as a new member. A host that was removed from its cluster also reports this.";
+        details: "A full or read-only file system is retried until it works. A member with a damaged store has to be reset, and then joins again as a new member: see docs/operate/recovery.md#a-damaged-store. A host that was removed from its cluster also reports this.";
     LogDiverged = "LOG_DIVERGED", Error,
         meaning: "This member has committed changes that the leader's log lacks. A voter has gone back to an older disk, such as a VM snapshot.",
         effect: "This member keeps its copy and refuses that leader. It holds no lease, does not arbitrate, and refuses changes. The other members run without the lost changes.",
-        remedy: "Save this member's site with `sluice export`. Then remove the member, join it again with an empty state folder, and apply what is missing.",
+        remedy: "Save this member's site with `sluice export`. Then remove the member, stop it, and run `sluiced --reset-cluster` or `sluice-witness --reset-cluster`. Start it, join it again, and apply what is missing.",
         details: "\"A reverted disk\" in docs/operate/recovery.md has the steps. The condition also clears if a leader with the same log returns.";
     CertificateExpired = "CERTIFICATE_EXPIRED", Error,
         meaning: "A certificate or CA that this host or a controller uses has expired.",

@@ -104,6 +104,11 @@ impl Directory {
         self.0.join("joined")
     }
 
+    /// Everything that ties the host to a cluster, in an order in which a reset may be interrupted.
+    pub(crate) fn membership(&self) -> impl Iterator<Item = PathBuf> {
+        [self.joining().0, self.joined()].into_iter().chain(PARTS.map(|part| self.0.join(part)))
+    }
+
     /// Creates the directories, and completes a committed switch that was interrupted.
     pub(crate) fn prepare(&self) -> Result<(), LayoutError> {
         create_dir(&self.0)?;

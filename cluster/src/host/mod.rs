@@ -26,6 +26,7 @@ mod keys;
 mod membership;
 mod report;
 mod request;
+pub mod reset;
 mod resolver;
 mod runtime;
 mod state;

@@ -28,6 +28,7 @@ mod ledger;
 mod load;
 mod member;
 mod programmed;
+mod reset;
 mod soak;
 mod stations;
 mod trio;

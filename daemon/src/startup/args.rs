@@ -36,6 +36,21 @@ pub struct Args {
     /// The request of `sluice host setup`.
     #[command(flatten)]
     pub setup: Setup,
+    /// The request to forget the cluster.
+    #[command(flatten)]
+    pub reset: Reset,
+}
+
+/// The options of a reset.
+#[derive(Debug, clap::Args)]
+pub struct Reset {
+    /// Make this host forget its cluster, and exit. The daemon must be stopped. Its store, keys and
+    /// site file are renamed, not deleted.
+    #[arg(long, conflicts_with_all = ["check_host", "setup_host", "test_ports"])]
+    pub reset_cluster: bool,
+    /// Leave the site file in place, so that the next start founds a new cluster with that site.
+    #[arg(long, requires = "reset_cluster")]
+    pub keep_site: bool,
 }
 
 /// The work behind `sluice host setup`, which shows the plan and asks.

@@ -9,5 +9,6 @@ pub mod host_test;
 pub mod initial_site;
 pub mod lifecycle;
 pub mod node_file;
+pub mod reset;
 mod system_id;
 pub mod systemd;

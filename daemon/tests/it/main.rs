@@ -31,6 +31,7 @@ mod overlay;
 mod owners;
 mod packets;
 mod protocols;
+mod reset;
 mod restart;
 mod storage;
 mod suppression;

@@ -203,7 +203,7 @@ fn damaged_store_falls_back_to_the_site_file_and_reports_a_remedy() {
     let failure = apply(&client, "bridges: [{name: more, vni: 8}]").unwrap_err();
     assert_eq!(failure.reason, ErrorReason::StoreUnavailable, "{}", failure.message);
 
-    // Recover as the message advises for a single host: move the damaged store away, without a restart.
+    // A single host also recovers without a restart, once the damaged store is gone.
     fs::rename(&path, gateway.path("damaged.redb")).unwrap();
     wait_for("the store", || condition(&client, "STORE_UNAVAILABLE").is_none().then_some(()));
     wait_for("a change", || apply(&client, "bridges: [{name: more, vni: 8}]").ok());

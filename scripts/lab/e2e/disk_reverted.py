@@ -30,8 +30,7 @@ def run(report):
         saved = keeper.cli("export").stdout
         other.cli("cluster", "remove", keeper.name, "--yes")
         keeper.stop(30)
-        os.rename(keeper.path("state/cluster"), keeper.path("cluster.diverged"))
-        os.rename(keeper.site_file, keeper.path("site.diverged"))
+        keeper.reset_cluster()
         keeper.restart()
         keeper.cli("cluster", "join", "-", "--timeout", "60s", text=other.token(), timeout=90)
         keeper.apply(saved)

@@ -195,7 +195,7 @@ class Rack(Pair):
     def found_anew(self, name):
         """The manual's recovery from a majority that is lost for good."""
         self.shut_down(name)
-        shutil.rmtree(self.gateways[name].path("state/cluster"))
+        self.gateways[name].reset_cluster("--keep-site")
         self.joins[name] += 1
         self.boot(name)
         self.change(name, "cluster", "init")

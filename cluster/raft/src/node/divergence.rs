@@ -104,7 +104,7 @@ impl Shared {
         if self.contact.check_rival(self.voter_count()) {
             return Some(
                 "this member runs from an older disk on which it was the only voter, and the cluster has gone on \
-                 without it. Remove it on another member, and join it again with an empty state folder: see \
+                 without it. Remove it on another member, reset it (--reset-cluster) and join it again: see \
                  \"A reverted disk\" in docs/operate/recovery.md"
                     .to_owned(),
             );
@@ -121,7 +121,7 @@ impl Shared {
         Some(format!(
             "the log of {own} contradicts that of the leader {leader} at entry {index}, because a voter has gone \
              back to an older disk: {own} may have the only copy of some changes. Save it there (sluice export), \
-             run `sluice cluster remove {own}` on {leader}, and join {own} again with an empty state folder: see \
+             run `sluice cluster remove {own}` on {leader}, reset {own} (--reset-cluster) and join it again: see \
              \"A reverted disk\" in docs/operate/recovery.md"
         ))
     }

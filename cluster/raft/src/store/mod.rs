@@ -75,9 +75,9 @@ pub enum StoreError {
     Locked { path: PathBuf },
     /// The file is corrupt.
     #[error(
-        "{path}: the store is damaged ({what}): remove this member from the cluster and join again \
-         (`sluice cluster remove`, `sluice cluster join`); a standalone host starts from its site \
-         file once this file is moved away",
+        "{path}: the store is damaged ({what}): remove this member (`sluice cluster remove`), stop \
+         it, run its program with --reset-cluster, and join again (`sluice cluster join`); on a \
+         standalone host, stop the daemon and run `sluiced --reset-cluster --keep-site`",
         path = path.display()
     )]
     Damaged { path: PathBuf, what: String },
@@ -90,7 +90,8 @@ pub enum StoreError {
     /// The store belongs to another member.
     #[error(
         "{path}: the store belongs to member {actual_node} of cluster {actual_cluster}, not to \
-         member {wanted_node} of cluster {wanted_cluster}: move it away, then join again",
+         member {wanted_node} of cluster {wanted_cluster}: stop this member, run its program with \
+         --reset-cluster, then join again",
         path = path.display(), actual_node = actual.node, actual_cluster = actual.cluster,
         wanted_node = wanted.node, wanted_cluster = wanted.cluster
     )]
