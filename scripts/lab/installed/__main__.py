@@ -1,4 +1,4 @@
-"""python3 -m lab.installed debs FIRST SECOND | programs FOLDER"""
+"""python3 -m lab.installed debs FIRST SECOND | programs FOLDER | image NAME"""
 
 import signal
 import sys
@@ -6,7 +6,7 @@ from pathlib import Path
 
 from ..netns import Lab, LabError
 from ..report import Report
-from . import debs, programs
+from . import debs, image, programs
 
 
 def main(arguments: list[str]) -> int:
@@ -19,6 +19,8 @@ def main(arguments: list[str]) -> int:
                     debs.test(report, lab, debs.Packages(Path(first)), debs.Packages(Path(second)))
                 case ["programs", folder]:
                     programs.test(report, lab, Path(folder))
+                case ["image", name]:
+                    image.test(report, lab, name)
                 case _:
                     raise LabError(f"usage: {__doc__}")
     except LabError as error:
