@@ -45,10 +45,24 @@ missing_packages() {
     done
 }
 
+# Says what to install on a distribution without dpkg. Only the build's and the demo's packages are translated.
+name_foreign_packages() {
+    local -A fedora=([libdpdk-dev]=dpdk-devel [libpcap-dev]=libpcap-devel [pkg-config]=pkgconf-pkg-config [gcc]=gcc
+        [libc6-dev]=glibc-devel [clang]=clang [libclang-dev]=clang-devel [iproute2]=iproute [iputils-ping]=iputils
+        [python3]=python3)
+    local package names=
+    for package in "$@"; do
+        names+=${fedora[$package]:+ ${fedora[$package]}}
+    done
+    note "note: this is not Debian; assuming that the equivalents of these are installed: $*"
+    [[ -z $names ]] || note "  On Fedora or RHEL, start with: dnf install$names"
+    note "  The container image runs the demo without them: see docs/setup/image.md"
+}
+
 # Installs Debian packages, but only those that are missing; touches the network only for them.
 need_packages() {
     if ! command -v dpkg-query >/dev/null; then
-        note "note: this is not Debian; assuming that the equivalents of these are installed: $*"
+        name_foreign_packages "$@"
         return
     fi
     local missing

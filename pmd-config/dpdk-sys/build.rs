@@ -6,7 +6,7 @@
     reason = "a build script reports to the person who builds by stopping"
 )]
 
-use std::{env, path::PathBuf};
+use std::{env, panic, path::PathBuf, process};
 
 /// Allow-list of the functions that `rte-rs` calls. No other function gets a binding.
 const FUNCTIONS: &[&str] = &[
@@ -79,12 +79,26 @@ const LIBRARIES: &[&str] =
 /// Supported DPDK releases: the LTS releases whose drivers `rte-rs` was checked against.
 const RELEASES: &[&str] = &["22.11", "23.11", "24.11", "25.11"];
 
+/// Fails the build with a message that Cargo shows in place of this script's whole output.
+fn missing(what: &str, debian: &str, fedora: &str) -> ! {
+    println!("cargo::error=sluiced needs {what}. To install it:");
+    println!("cargo::error=  Debian, Ubuntu: apt-get install {debian}");
+    println!("cargo::error=  Fedora, RHEL:   dnf install {fedora}");
+    println!("cargo::error=Or use the container image: see docs/setup/image.md");
+    process::exit(0)
+}
+
 /// Finds libdpdk, and refuses a release that is not one of [`RELEASES`].
 fn find_dpdk() -> pkg_config::Library {
-    let dpdk = pkg_config::Config::new()
-        .cargo_metadata(false)
-        .probe("libdpdk")
-        .expect("libdpdk is needed: `apt-get install libdpdk-dev pkg-config`");
+    let dpdk =
+        pkg_config::Config::new().cargo_metadata(false).probe("libdpdk").unwrap_or_else(|_| {
+            let what = "libdpdk, but `pkg-config --cflags --libs libdpdk` fails";
+            missing(
+                what,
+                "libdpdk-dev libpcap-dev pkg-config",
+                "dpdk-devel libpcap-devel pkgconf-pkg-config",
+            )
+        });
     assert!(
         RELEASES.iter().any(|release| dpdk.version.starts_with(release)),
         "DPDK {} is not supported: install one of {}, or name its libdpdk.pc in PKG_CONFIG_PATH",
@@ -107,6 +121,13 @@ fn main() {
         ["build.rs", "wrapper.h", "nic.h", "nic.c", "shim.h", "shim.c", "vhost.h", "vhost.c"]
     {
         println!("cargo::rerun-if-changed={input}");
+    }
+    // `tests/missing_tools.rs` runs this script.
+    let script = env::current_exe().expect("a running program has a path");
+    println!("cargo::rustc-env=BUILD_SCRIPT={}", script.display());
+    // Without libclang, bindgen panics and returns no error.
+    if panic::catch_unwind(bindgen::clang_version).is_err() {
+        missing("libclang to build", "clang libclang-dev", "clang clang-devel");
     }
     let dpdk = find_dpdk();
     // DPDK's headers need these compiler flags, which the `pkg_config` crate does not report.
@@ -160,7 +181,7 @@ fn main() {
     let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets OUT_DIR"));
     bindings
         .generate()
-        .expect("bindgen needs libclang: `apt-get install clang libclang-dev`")
+        .expect("cannot parse DPDK's headers: install the package clang")
         .write_to_file(out.join("bindings.rs"))
         .expect("OUT_DIR is writable");
 }
