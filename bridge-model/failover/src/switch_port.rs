@@ -14,7 +14,7 @@ use wire::ethernet::Header;
 
 const SECOND: Duration = Duration::from_secs(1);
 /// Counters are polled, so data that is reported this soon after a port closed may be older.
-const DATA_LAG: Duration = Duration::from_millis(500);
+pub(crate) const DATA_LAG: Duration = Duration::from_millis(500);
 
 /// The tree of one VLAN under PVST+, or `None` for that of the IEEE's protocols.
 pub(crate) type TreeId = Option<VlanId>;

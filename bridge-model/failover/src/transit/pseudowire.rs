@@ -15,7 +15,7 @@ use super::tree::{Side, Tree};
 use super::{Action, Drain, Gate, Readings, ReceivedBpdu};
 use crate::host::Host;
 use crate::probing::{Continuity, Signal};
-use crate::switch_port::{Message, SwitchPort};
+use crate::switch_port::{DATA_LAG, Message, SwitchPort};
 use crate::timing::Timing;
 
 /// The identity of a pseudowire. A change of it begins a new session.
@@ -58,6 +58,8 @@ struct Port {
     /// The VLANs with data in the current period and the one before.
     active: [VlanSet; 2],
     period_end: Duration,
+    /// Data that is reported before this time may have arrived before the join.
+    active_from: Duration,
     disputed_until: Duration,
 }
 
@@ -222,7 +224,7 @@ impl Session {
             port.active[1] = std::mem::take(&mut port.active[0]);
             port.period_end = now + self.timing.probe_evidence();
         }
-        if let Some(vids) = active.filter(|vids| !vids.is_empty()) {
+        if let Some(vids) = active.filter(|vids| !vids.is_empty() && now >= port.active_from) {
             self.tree.near.record_data(now, vids.iter());
             port.active[0].add(vids);
             port.opened_at.get_or_insert(now);
@@ -317,7 +319,7 @@ impl Session {
             self.port.as_mut().filter(|_| state == State::Forwarding && before != state)
         {
             // The tree may just have blocked the port.
-            port.active = Default::default();
+            (port.active, port.active_from) = (Default::default(), now + DATA_LAG);
         }
         self.send_hello(now, actions);
         let is_joined =

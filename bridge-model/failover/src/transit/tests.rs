@@ -96,11 +96,15 @@ impl Pair {
     /// Returns what the pseudowire passes after so many seconds.
     fn run(&mut self, seconds: u32, gets: [&[Gets]; 2]) -> &'static str {
         for _ in 0..seconds * 10 {
-            self.now += STEP;
-            self.step(WEST, gets);
-            self.step(EAST, gets);
+            self.advance(gets);
         }
         self.passes()
+    }
+
+    fn advance(&mut self, gets: [&[Gets]; 2]) {
+        self.now += STEP;
+        self.step(WEST, gets);
+        self.step(EAST, gets);
     }
 
     fn step(&mut self, end: usize, gets: [&[Gets]; 2]) {
@@ -273,6 +277,21 @@ fn vlan_is_interconnecting_while_both_ports_deliver_data() {
         pair.machines[WEST].add_continuity(pair.now, &mut trunks);
         assert_eq!(trunks["west"].interconnecting.len(), count);
     }
+}
+
+#[test]
+fn data_from_just_before_the_join_does_not_make_a_blocked_port_seem_open() {
+    let mut pair = Pair::new();
+    pair.run(5, [APART, APART]);
+    // The claims expire after five steps, and the counters lag by two more.
+    for _ in 0..7 {
+        pair.advance([DESIGNATED, ROOT_PORT]);
+    }
+    assert_eq!(pair.passes(), "data");
+    pair.run(1, [DESIGNATED, BLOCKED]);
+    let mut trunks = BTreeMap::new();
+    pair.machines[EAST].add_continuity(pair.now, &mut trunks);
+    assert!(trunks["east"].interconnecting.is_empty());
 }
 
 #[test]

@@ -318,10 +318,10 @@ impl Trunks {
         for action in self.prober.handle(now, event) {
             match action {
                 probing::Action::Probe(trunk, probe) => {
-                    packets.push(Packet::Probe { trunk, probe })
+                    packets.push(Packet::Probe { trunk, probe });
                 }
                 probing::Action::Report(host, report) => {
-                    packets.push(Packet::Report { host, report: Box::new(report) })
+                    packets.push(Packet::Report { host, report: Box::new(report) });
                 }
                 probing::Action::Faults(faults) => self.new_faults = Some(faults),
                 probing::Action::Withdrawn(withdrawn) => {
@@ -329,7 +329,7 @@ impl Trunks {
                     self.apply_withdrawals();
                 }
                 probing::Action::Announce(vids) => {
-                    vids::add(&mut self.change.get_or_insert_default().rerouted, &vids)
+                    vids::add(&mut self.change.get_or_insert_default().rerouted, &vids);
                 }
             }
         }

@@ -157,10 +157,10 @@ impl DataPlane {
                 self.workers.receive(io, ingress, frame);
             }
             Task::Probe(id, probe) => {
-                self.tell_trunks(io, trunks::Event::Probe(&self.watch.trunk(id), probe))
+                self.tell_trunks(io, trunks::Event::Probe(&self.watch.trunk(id), probe));
             }
             Task::Bpdu { interface, ref frame, is_relayed } => {
-                self.record_bpdu(io, ReceivedBpdu { interface, frame, is_relayed })
+                self.record_bpdu(io, ReceivedBpdu { interface, frame, is_relayed });
             }
             Task::Hello(hello) => self.tell_trunks(io, trunks::Event::Hello(*hello)),
             Task::TrunkReport(report) => self.tell_trunks(io, trunks::Event::Report(report)),
