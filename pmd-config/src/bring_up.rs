@@ -136,7 +136,8 @@ impl RunningDevice {
             | PlannedDevice::VhostUser { .. }
             | PlannedDevice::Ring
             | PlannedDevice::Pcap { .. }
-            | PlannedDevice::Null => Handle::CloseOnDrop(device),
+            | PlannedDevice::Null
+            | PlannedDevice::Vdev { .. } => Handle::CloseOnDrop(device),
         };
         let socket = match planned {
             PlannedDevice::Memif { socket, .. }
@@ -148,7 +149,8 @@ impl RunningDevice {
             | PlannedDevice::Tap { .. }
             | PlannedDevice::Ring
             | PlannedDevice::Pcap { .. }
-            | PlannedDevice::Null => None,
+            | PlannedDevice::Null
+            | PlannedDevice::Vdev { .. } => None,
         };
         Self { handle, socket, _saved_settings: saved_settings, _claim: claim }
     }
@@ -440,5 +442,8 @@ fn device_spec(interface: &PlannedInterface, index: usize) -> Result<DeviceSpec,
         PlannedDevice::Ring => DeviceSpec::ring(&name),
         PlannedDevice::Pcap { rx, tx } => DeviceSpec::pcap(&name, rx.as_deref(), tx.as_deref()),
         PlannedDevice::Null => DeviceSpec::null(&name),
+        PlannedDevice::Vdev { driver, .. } => {
+            DeviceSpec::any_vdev(driver, &name, &interface.nic.driver_args)
+        }
     }
 }

@@ -237,7 +237,8 @@ fn own_sockets(node: &NodeFile) -> Vec<PathBuf> {
             | Kind::VirtioUser { .. }
             | Kind::Ring
             | Kind::Pcap { .. }
-            | Kind::Null => {}
+            | Kind::Null
+            | Kind::Vdev { .. } => {}
         }
     }
     sockets

@@ -74,6 +74,8 @@ pub struct DeviceSpec {
     backing: Backing,
     memif: Option<MemifSpec>,
     nic: Option<NicSettings>,
+    /// Whether the operator has chosen the driver, so that nothing is known about it.
+    is_any_vdev: bool,
 }
 
 /// The kernel's limit for an interface name, without the terminator.
@@ -109,6 +111,14 @@ fn validate_path<'a>(
     validate_arg(what, text, limit)
 }
 
+fn validate_driver_args(arguments: &str) -> Result<String, InvalidSpec> {
+    let value = arguments.to_owned();
+    if value.contains('\0') {
+        return Err(InvalidSpec::Character { what: "driver argument", value });
+    }
+    Ok(value)
+}
+
 /// Log2 of the number of slots in a memif ring. A ring cycles through all its buffers even at low load, so a larger
 /// ring causes more cache and TLB misses.
 const MEMIF_LOG2_SLOTS: u8 = 9;
@@ -124,10 +134,12 @@ fn memif_buffer_len(mtu: u16) -> u32 {
 }
 
 impl DeviceSpec {
-    fn vdev(driver: &'static str, name: &str, arguments: String) -> Result<Self, InvalidSpec> {
-        let name = validate_arg("device name", name, DEVICE_NAME_MAX - driver.len() - 1)?;
+    fn vdev(driver: &str, name: &str, arguments: String) -> Result<Self, InvalidSpec> {
+        let name =
+            validate_arg("device name", name, DEVICE_NAME_MAX.saturating_sub(driver.len() + 1))?;
         Ok(Self {
             nic: None,
+            is_any_vdev: false,
             bus: "vdev",
             name: format!("{driver}_{name}"),
             arguments,
@@ -252,18 +264,26 @@ impl DeviceSpec {
         Self::vdev("net_null", name, "no-rx=1".to_owned())
     }
 
+    /// A virtual device of any DPDK driver, with the `arguments` that follow its name in DPDK's `--vdev`.
+    pub fn any_vdev(driver: &str, name: &str, arguments: &str) -> Result<Self, InvalidSpec> {
+        let driver = validate_arg("driver", driver, DEVICE_NAME_MAX)?;
+        let spec = Self::vdev(driver, name, validate_driver_args(arguments)?)?;
+        Ok(Self { is_any_vdev: true, ..spec })
+    }
+
+    pub(crate) const fn is_any_vdev(&self) -> bool {
+        self.is_any_vdev
+    }
+
     /// A PCI device by its address, such as `0000:3b:00.0`, which a DPDK driver can attach.
     pub fn pci(address: &str, settings: &NicSettings) -> Result<Self, InvalidSpec> {
         let address = validate_arg("PCI address", address, "0000:00:00.0".len() + 4)?;
-        if settings.driver_args.contains('\0') {
-            let value = settings.driver_args.clone();
-            return Err(InvalidSpec::Character { what: "driver argument", value });
-        }
         Ok(Self {
             nic: Some(settings.clone()),
+            is_any_vdev: false,
             bus: "pci",
             name: address.to_owned(),
-            arguments: settings.driver_args.clone(),
+            arguments: validate_driver_args(&settings.driver_args)?,
             vhost: None,
             backing: Backing::None,
             memif: None,

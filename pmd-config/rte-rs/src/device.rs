@@ -276,8 +276,9 @@ impl RunningDevice {
         self.core.nic().is_some_and(|nic| nic.driver.chains_frames())
     }
 
-    pub(crate) fn is_nic(&self) -> bool {
-        self.core.nic().is_some()
+    /// Whether the device is a NIC, or may have one behind it, as `net_failsafe` does.
+    pub(crate) fn may_be_nic(&self) -> bool {
+        self.core.nic().is_some() || self.core.spec().is_any_vdev()
     }
 
     pub(crate) const fn max_frame_len(&self) -> u32 {

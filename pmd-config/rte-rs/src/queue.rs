@@ -60,7 +60,7 @@ struct RawQueue {
     running: Arc<RunningDevice>,
     /// Whether to linearize received frames, because the driver chains frames that fit into one buffer.
     joins_frames: bool,
-    /// Whether to pad short frames before they are sent, because the device is a NIC.
+    /// Whether to pad short frames before they are sent, because the device may be a NIC.
     pads_frames: bool,
     verifies_checksums: bool,
     computes_checksums: bool,
@@ -83,7 +83,7 @@ impl RawQueue {
             index,
             running: Arc::clone(running),
             joins_frames: running.chains_frames(),
-            pads_frames: running.is_nic(),
+            pads_frames: running.may_be_nic(),
             verifies_checksums: running.verifies_checksums(),
             computes_checksums: running.computes_checksums(),
             express: None,

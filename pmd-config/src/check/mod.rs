@@ -316,6 +316,12 @@ fn device(
             findings.ok(subject(interface), "null: receives nothing, discards what is sent");
             true
         }
+        Kind::Vdev { driver, .. } => {
+            let text =
+                format!("vdev: DPDK checks {driver} and its arguments when sluiced opens it");
+            findings.ok(subject(interface), text);
+            true
+        }
     };
     let device = PlannedDevice::from_virtual(&interface.kind).filter(|_| fits)?;
     Some((device, None))

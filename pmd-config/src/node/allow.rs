@@ -89,6 +89,8 @@ impl Allow {
             | Kind::VhostUser { socket, .. }
             | Kind::VirtioUser { socket } => self.socket(socket, control_socket),
             Kind::Pcap { .. } => Err(NotAllowed::NodeFileOnly("capture files")),
+            // Even without arguments, a driver may open a default socket or create a kernel interface.
+            Kind::Vdev { .. } => Err(NotAllowed::NodeFileOnly("the kind `vdev`")),
             Kind::Ring | Kind::Null => Ok(()),
         }
     }
@@ -227,6 +229,12 @@ mod tests {
         let refused =
             check(Requester::Root, "kind = 'pci', address = '3b:00.1', driver_args = 'a=1'");
         assert_eq!(refused, Err(NotAllowed::NodeFileOnly("`driver_args`")));
+    }
+
+    #[test]
+    fn vdev_is_not_allowed_through_api_even_for_root() {
+        let refused = check(Requester::Root, "kind = 'vdev', driver = 'net_null'");
+        assert_eq!(refused, Err(NotAllowed::NodeFileOnly("the kind `vdev`")));
     }
 
     #[test]

@@ -12,7 +12,7 @@ use bridge_model::types::MacAddr;
 use rte_rs::{NicSettings, XdpMode};
 
 use super::reader::{At, Fields, Reader};
-use super::{ObjectName, SocketAccess, vhost};
+use super::{ObjectName, SocketAccess, vdev, vhost};
 
 /// An interface: a device on this host that the site file refers to by name.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,7 +23,7 @@ pub struct Interface {
     pub mtu: u16,
     /// The device kind and its parameters.
     pub kind: Kind,
-    /// NIC settings; defaults for every other kind.
+    /// The settings of a NIC or a `vdev`; defaults for every other kind.
     pub nic: NicSettings,
 }
 
@@ -89,11 +89,18 @@ pub enum Kind<Nic = PciSelector> {
     },
     /// Receives nothing and discards sent frames.
     Null,
+    /// Any virtual device of DPDK. Its arguments and ring sizes are in [`Interface::nic`].
+    Vdev {
+        /// DPDK's name of the driver, such as `net_memif`.
+        driver: String,
+        /// The most queue pairs to open. Only the operator knows how many the device's peer serves.
+        queues: u16,
+    },
 }
 
 impl Kind {
     /// The names of the kinds in the node file.
-    pub const NAMES: [&str; 10] = [
+    pub const NAMES: [&str; 11] = [
         "pci",
         "af_packet",
         "af_xdp",
@@ -104,6 +111,7 @@ impl Kind {
         "ring",
         "pcap",
         "null",
+        "vdev",
     ];
 
     /// The kind's name in the node file.
@@ -119,6 +127,7 @@ impl Kind {
             Self::Ring => "ring",
             Self::Pcap { .. } => "pcap",
             Self::Null => "null",
+            Self::Vdev { .. } => "vdev",
         }
     }
 
@@ -142,6 +151,7 @@ impl Kind {
                 | Self::Memif { .. }
                 | Self::VhostUser { .. }
                 | Self::VirtioUser { .. }
+                | Self::Vdev { .. }
         )
     }
 }
@@ -322,6 +332,7 @@ pub(super) fn read(
         "ring" => Some(Kind::Ring),
         "pcap" => section.pcap(),
         "null" => Some(Kind::Null),
+        "vdev" => vdev::read(fields, &name),
         unknown => {
             let message = format!("interfaces.{name}: unknown kind {}", Quoted(unknown));
             let near = nearest(unknown, Kind::NAMES);
@@ -331,7 +342,11 @@ pub(super) fn read(
             return None;
         }
     };
-    let nic = if known == Some("pci") { super::nic::read(fields) } else { NicSettings::default() };
+    let nic = match known {
+        Some("pci") => super::nic::read(fields),
+        Some("vdev") => super::nic::read_for_vdev(fields),
+        _ => NicSettings::default(),
+    };
     fields.reject_unknown_keys();
     let limit = match read {
         Some(Kind::Tap { .. }) => Some((MAX_TAP_MTU, "a tap", "\"af_packet\" on a veth")),

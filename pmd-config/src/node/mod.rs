@@ -16,6 +16,7 @@ mod reload;
 mod syntax;
 #[cfg(test)]
 mod tests;
+mod vdev;
 mod vhost;
 
 use std::fmt;

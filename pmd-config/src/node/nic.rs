@@ -18,8 +18,6 @@ const DRIVER_ARGS_MAX: usize = 1024;
 /// Reads the NIC settings. An invalid key is reported and keeps its default.
 pub(super) fn read(fields: &Fields<'_, '_>) -> NicSettings {
     let settings = NicSettings {
-        rx_descriptors: descriptors(fields, "rx_descriptors"),
-        tx_descriptors: descriptors(fields, "tx_descriptors"),
         speed: value(fields, "speed", "write \"auto\", or a speed such as \"25G\"", speed)
             .flatten(),
         autoneg: read_bool(fields, "autoneg").unwrap_or(true),
@@ -42,7 +40,7 @@ pub(super) fn read(fields: &Fields<'_, '_>) -> NicSettings {
         rx_checksum: read_bool(fields, "rx_checksum").unwrap_or(false),
         tx_checksum: read_bool(fields, "tx_checksum").unwrap_or(false),
         inner_rss: read_bool(fields, "inner_rss").unwrap_or(false),
-        driver_args: driver_args(fields),
+        ..read_for_vdev(fields)
     };
     if !settings.autoneg && settings.speed.is_none() {
         let message =
@@ -50,6 +48,16 @@ pub(super) fn read(fields: &Fields<'_, '_>) -> NicSettings {
         fields.error(fields.key_span("autoneg"), message, "add speed =, such as \"10G\"");
     }
     settings
+}
+
+/// Reads the settings that the kind `vdev` shares with a NIC.
+pub(super) fn read_for_vdev(fields: &Fields<'_, '_>) -> NicSettings {
+    NicSettings {
+        rx_descriptors: descriptors(fields, "rx_descriptors"),
+        tx_descriptors: descriptors(fields, "tx_descriptors"),
+        driver_args: driver_args(fields),
+        ..NicSettings::default()
+    }
 }
 
 /// The value of `key`, which may be written as text, as a whole number or as a boolean.

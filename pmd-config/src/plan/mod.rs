@@ -183,6 +183,7 @@ impl PlannedDevice {
             Kind::Ring => Self::Ring,
             Kind::Pcap { rx, tx } => Self::Pcap { rx, tx },
             Kind::Null => Self::Null,
+            Kind::Vdev { driver, queues } => Self::Vdev { driver, queues },
         })
     }
 
@@ -200,6 +201,7 @@ impl PlannedDevice {
                 | Self::VirtioUser { .. }
                 | Self::Memif { zero_copy: true, .. }
                 | Self::Ring
+                | Self::Vdev { .. }
         )
     }
 
@@ -215,7 +217,8 @@ impl PlannedDevice {
             | Self::VirtioUser { .. }
             | Self::Ring
             | Self::Pcap { .. }
-            | Self::Null => None,
+            | Self::Null
+            | Self::Vdev { .. } => None,
         }
     }
 
@@ -226,6 +229,7 @@ impl PlannedDevice {
             Self::Tap { .. } => 16,
             Self::Memif { .. } | Self::VirtioUser { .. } => 128,
             Self::Pci { .. } | Self::AfXdp { .. } | Self::Null => 1024,
+            Self::Vdev { queues, .. } => *queues,
         }
     }
 
@@ -240,7 +244,7 @@ impl PlannedDevice {
     /// 1024 descriptors of at most 64 bytes take 128 KiB; its driver's state varies.
     const fn bytes_per_queue(&self) -> u64 {
         match self {
-            Self::Pci { .. } | Self::Tap { .. } => 2 << 20,
+            Self::Pci { .. } | Self::Tap { .. } | Self::Vdev { .. } => 2 << 20,
             // Memory for the vhost library's shadow rings, assuming a VM with a few queues.
             Self::VhostUser { .. } => 128 << 10,
             // The rings and staging areas of packet and XDP sockets are not in DPDK's memory.
@@ -256,7 +260,7 @@ impl PlannedDevice {
     /// Default number of descriptors of a receive and a transmit queue.
     const fn descriptors(&self) -> (u16, u16) {
         match self {
-            Self::Pci { .. } | Self::Memif { .. } => (1024, 1024),
+            Self::Pci { .. } | Self::Memif { .. } | Self::Vdev { .. } => (1024, 1024),
             Self::VhostUser { .. } | Self::VirtioUser { .. } => (256, 256),
             // A tap needs few descriptors: the kernel queues the frames, and the driver reads each into its first
             // descriptor.

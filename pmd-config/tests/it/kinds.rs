@@ -9,7 +9,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use pcap_file::pcap::{PcapPacket, PcapReader, PcapWriter};
 use pmd_config::plan::{Pages, Share};
 
-use crate::support::{cross, enter_new_netns, forward, frame, ip, is_ours, node, receive, start};
+use crate::support::{
+    cross, enter_new_netns, forward, frame, ip, is_ours, node, receive, refused, start,
+};
 use crate::wire::Wire;
 
 #[test]
@@ -97,6 +99,32 @@ fn tap_makes_kernel_interfaces_and_carries_frames_between_them() {
     forward(&mut started.running, 0, 1, || right.has(&frame));
     right.send(&frame);
     forward(&mut started.running, 1, 0, || left.has(&frame));
+}
+
+#[test]
+fn vdev_passes_its_arguments_to_the_driver_and_gets_short_frames_padded() {
+    enter_new_netns();
+    let folder = tempfile::tempdir().unwrap();
+    let keys = "[interfaces.a]\nkind = 'vdev'\ndriver = 'net_tap'\ndriver_args = 'iface=chosen'\n";
+
+    let mut started = start(&node(folder.path(), keys));
+
+    let (host, mut frame) = (Wire::at("chosen"), frame(5, 20));
+    host.send(&frame);
+    frame.resize(60, 0);
+    forward(&mut started.running, 0, 0, || host.has(&frame));
+}
+
+#[test]
+fn vdev_with_an_unknown_driver_names_interface_driver_and_remedy() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = node(folder.path(), "[interfaces.a]\nkind = 'vdev'\ndriver = 'net_absent'\n");
+
+    let error = refused(&node).to_string();
+
+    for part in ["interface a", "net_absent", "install the driver's package"] {
+        assert!(error.contains(part), "{error}");
+    }
 }
 
 #[test]

@@ -37,13 +37,19 @@ pub(crate) struct Core {
 /// Serializes plugging and unplugging, which modify DPDK's global device lists.
 static HOT_PLUG: Mutex<()> = Mutex::new(());
 
+/// Replaces the remedies for DPDK's log lines, which assume a PCI device or arguments that Sluice has written.
+const VDEV_REMEDY: &str = "check `driver` and `driver_args` against DPDK's guide, and install the \
+                           driver's package (librte-net-*) before sluiced starts";
+
 impl Core {
     pub(crate) fn plug(_eal: &Eal, spec: &DeviceSpec) -> Result<Self, DeviceError> {
         let mark = log::mark();
-        let refused = |errno| DeviceError::Plug {
-            device: spec.to_string(),
-            errno,
-            diagnosis: Diagnosis::of(log::since(mark)),
+        let refused = |errno| {
+            let mut diagnosis = Diagnosis::of(log::since(mark));
+            if spec.is_any_vdev() {
+                diagnosis.remedy = Some(VDEV_REMEDY);
+            }
+            DeviceError::Plug { device: spec.to_string(), errno, diagnosis }
         };
         let (bus, name, arguments) = spec.hotplug_args();
         let exclusive = HOT_PLUG.lock().unwrap_or_else(PoisonError::into_inner);

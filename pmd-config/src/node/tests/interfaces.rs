@@ -47,6 +47,23 @@ fn every_interface_kind_parses_with_defaults() {
     assert_eq!(kind("kind = \"pcap\"\nrx = \"/a\""), pcap);
     assert_eq!(kind("kind = \"ring\""), Kind::Ring);
     assert_eq!(kind("kind = \"null\""), Kind::Null);
+    let vdev = Kind::Vdev { driver: "net_null".into(), queues: 1 };
+    assert_eq!(kind("kind = 'vdev'\ndriver = 'net_null'"), vdev);
+}
+
+#[test]
+fn vdev_needs_a_bare_driver_name_and_takes_no_link_settings() {
+    for (keys, expected) in [
+        ("", "interfaces.a needs a driver"),
+        ("driver = 'net_memif,id=1'", "put its arguments into driver_args"),
+        ("driver = 'crypto_null'", "is not the name of a network driver"),
+        ("driver = 'net_null'\nqueues = 0", "from 1 to 128"),
+        ("driver = 'net_null'\nspeed = '10G'", "unknown key"),
+    ] {
+        let text = format!("[interfaces.a]\nkind = 'vdev'\n{keys}");
+        let errors = NodeFile::parse("n", &text).unwrap_err().to_string();
+        assert!(errors.contains(expected), "{errors}");
+    }
 }
 
 #[test]
@@ -63,7 +80,7 @@ fn nic_is_selected_by_address_mac_or_kernel_name() {
 
 #[test]
 fn missing_or_unknown_interface_kind_is_rejected() {
-    const KINDS: &str = "write kind = with one of: pci, af_packet, af_xdp, tap, memif, vhost-user, virtio-user, ring, pcap, null";
+    const KINDS: &str = "write kind = with one of: pci, af_packet, af_xdp, tap, memif, vhost-user, virtio-user, ring, pcap, null, vdev";
     refused("[interfaces.a]", &[&format!("1:13 interfaces.a has no kind; {KINDS}")]);
     refused(
         "[interfaces.a]\nkind = 1",
