@@ -150,8 +150,8 @@ fn features() -> [Feature; 3] {
             extras: Vec::new(),
         },
         Feature {
-            change: |port| port.nic.rx_checksum = true,
-            check: Check::new("checksums", checks::checksums, "leave `rx_checksum` off"),
+            change: |port| port.nic.rx_checksum = Some(true),
+            check: Check::new("checksums", checks::checksums, "set `rx_checksum = false`"),
             extras: Vec::new(),
         },
         Feature {

@@ -265,7 +265,7 @@ impl RunningDevice {
     }
 
     pub(crate) fn verifies_checksums(&self) -> bool {
-        self.core.nic().is_some_and(|nic| nic.settings.rx_checksum)
+        self.core.nic().is_some_and(|nic| nic.verifies_checksums(&self.core.raw_info()))
     }
 
     pub(crate) fn computes_checksums(&self) -> bool {

@@ -37,7 +37,8 @@ pub(super) fn read(fields: &Fields<'_, '_>) -> NicSettings {
         )
         .flatten(),
         control_queue: read_bool(fields, "control_queue").unwrap_or(true),
-        rx_checksum: read_bool(fields, "rx_checksum").unwrap_or(false),
+        rx_checksum: value(fields, "rx_checksum", "write \"auto\", true or false", bool_or_auto)
+            .flatten(),
         tx_checksum: read_bool(fields, "tx_checksum").unwrap_or(false),
         inner_rss: read_bool(fields, "inner_rss").unwrap_or(false),
         ..read_for_vdev(fields)
@@ -110,6 +111,10 @@ fn choice<T: Copy>(text: &str, words: &[(&str, T)]) -> Option<Choice<T>> {
         return Some(None);
     }
     words.iter().find(|(word, _)| is_keyword(text, word)).map(|(_, chosen)| Some(*chosen))
+}
+
+fn bool_or_auto(text: &str) -> Option<Choice<bool>> {
+    parse_bool(text).map(Some).or_else(|| choice(text, &[]))
 }
 
 /// Reads `25G`, `2.5 Gbit/s`, `100Mbps`, or Mbit/s without a unit, as ethtool takes them.
@@ -199,6 +204,8 @@ mod tests {
         assert_eq!(settings(""), Ok(NicSettings::default()));
         let auto = "speed = 'auto'\nfec = 'Auto'\nflow_control = 'auto'\nlink_detection = 'auto'";
         assert_eq!(settings(auto), Ok(NicSettings::default()));
+        assert_eq!(settings("rx_checksum = 'auto'"), Ok(NicSettings::default()));
+        assert_eq!(settings("rx_checksum = false").unwrap().rx_checksum, Some(false));
     }
 
     #[test]
@@ -212,7 +219,7 @@ mod tests {
             flow_control: Some(FlowControl::Off),
             link_detection: Some(LinkDetection::Poll),
             control_queue: false,
-            rx_checksum: true,
+            rx_checksum: Some(true),
             tx_checksum: true,
             inner_rss: true,
             driver_args: "a=1,b=[2,3]".to_owned(),

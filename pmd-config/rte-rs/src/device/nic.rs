@@ -119,18 +119,23 @@ impl Nic {
         Ok(())
     }
 
+    /// Whether the NIC verifies received UDP checksums for the workers.
+    pub(crate) fn verifies_checksums(&self, info: &rte_eth_dev_info) -> bool {
+        self.settings.rx_checksum.unwrap_or(self.driver.verifies_outer_udp)
+            && info.rx_offload_capa & dpdk_sys::SLUICE_RX_UDP_CHECKSUMS != 0
+            && !self.driver.has_partial_checksums()
+    }
+
     /// Enables the requested offloads. On error, returns the key of an offload that the NIC lacks.
     fn configure_offloads(
         &self,
         info: &rte_eth_dev_info,
         conf: &mut rte_eth_conf,
     ) -> Result<(), &'static str> {
-        if self.settings.rx_checksum {
-            let offloads = info.rx_offload_capa & dpdk_sys::SLUICE_RX_UDP_CHECKSUMS;
-            if offloads == 0 || self.driver.has_partial_checksums() {
-                return Err("rx_checksum");
-            }
-            conf.rxmode.offloads |= offloads;
+        if self.verifies_checksums(info) {
+            conf.rxmode.offloads |= info.rx_offload_capa & dpdk_sys::SLUICE_RX_UDP_CHECKSUMS;
+        } else if self.settings.rx_checksum == Some(true) {
+            return Err("rx_checksum");
         }
         if self.settings.tx_checksum {
             let offloads = info.tx_offload_capa & dpdk_sys::SLUICE_TX_UDP_CHECKSUMS;

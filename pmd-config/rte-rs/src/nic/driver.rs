@@ -25,6 +25,11 @@ const SUM_OUTER_UDP: &[&str] = &[
 /// The PCI device IDs of the i40e models with SFP+ or SFP28 cages.
 const I40E_SFP: [u16; 6] = [0x0dda, 0x104e, 0x1572, 0x158b, 0x37d0, 0x37d3];
 
+/// The drivers with [`Driver::verifies_outer_udp`]. The virtual functions of igb and ixgbe report "good" for lack of an
+/// error, and only their physical function can turn the check on.
+const VERIFY_OUTER_UDP: &[&str] =
+    &["net_e1000_igb", "net_igc", "net_ixgbe", "net_i40e", "net_iavf", "net_ice", "mlx5_pci"];
+
 /// The queue counts that actually work with a driver, within the maximum that it reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum QueueCounts {
@@ -84,6 +89,8 @@ pub(crate) struct Driver {
     /// pseudo-header sum. DPDK's capability flag does not guarantee this: bnxt may write the inner checksum, and ena
     /// may lack IPv6.
     pub(crate) sums_outer_udp: bool,
+    /// Whether a received frame's packet type tells a verdict on its outer UDP checksum from one on an inner checksum.
+    pub(crate) verifies_outer_udp: bool,
     /// The smallest receive ring that the driver keeps filled.
     pub(crate) min_receive_descriptors: u16,
     pub(crate) kept_link: Option<KeptLink>,
@@ -107,6 +114,7 @@ impl Driver {
             queue_counts: QueueCounts::Any,
             matching: Matching::Nothing,
             sums_outer_udp: SUM_OUTER_UDP.contains(&name),
+            verifies_outer_udp: VERIFY_OUTER_UDP.contains(&name),
             min_receive_descriptors: 0,
             kept_link: None,
             has_sfp: false,

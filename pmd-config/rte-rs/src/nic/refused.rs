@@ -31,7 +31,7 @@ impl NicSettings {
             ("fec", self.fec.is_some_and(|fec| !has_fec || fec == Fec::Off)),
             // `eth_igc_start` refuses a fixed speed.
             ("autoneg", !self.autoneg && name == "net_igc"),
-            ("rx_checksum", self.rx_checksum && driver.has_partial_checksums()),
+            ("rx_checksum", self.rx_checksum == Some(true) && driver.has_partial_checksums()),
             ("tx_checksum", self.tx_checksum && !driver.sums_outer_udp),
             ("inner_rss", self.inner_rss && name != "net_bnxt"),
         ];
@@ -59,7 +59,7 @@ mod tests {
                 fec: Some(fec),
                 flow_control: Some(FlowControl::Off),
                 autoneg: false,
-                rx_checksum: true,
+                rx_checksum: Some(true),
                 tx_checksum: true,
                 inner_rss: true,
                 ..NicSettings::default()

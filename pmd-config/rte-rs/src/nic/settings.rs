@@ -20,8 +20,9 @@ pub struct NicSettings {
     pub link_detection: Option<LinkDetection>,
     /// Whether control frames get their own queues, if the NIC has enough.
     pub control_queue: bool,
-    /// Whether the NIC, instead of the workers, verifies the UDP checksums of tunnel packets.
-    pub rx_checksum: bool,
+    /// Whether the NIC, instead of the workers, verifies the UDP checksums of tunnel packets. By default it does
+    /// if it can, and if its driver is known to say which checksum it has verified.
+    pub rx_checksum: Option<bool>,
     /// Whether the NIC computes the UDP checksums of tunnel packets.
     pub tx_checksum: bool,
     /// Whether RSS hashes the headers inside a tunnel packet.
@@ -41,7 +42,7 @@ impl Default for NicSettings {
             flow_control: None,
             link_detection: None,
             control_queue: true,
-            rx_checksum: false,
+            rx_checksum: None,
             tx_checksum: false,
             inner_rss: false,
             driver_args: String::new(),

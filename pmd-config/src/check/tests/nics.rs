@@ -199,7 +199,7 @@ fn nic_that_a_process_has_mapped_is_not_spare() {
     let mut fake = FakeHost::bare();
     fake.nic("0000:5e:00.1", Some("uio_pci_generic"), None, None);
     let node = node(&format!("[interfaces.a]\n{PCI}\nrx_checksum = true"));
-    assert!(crate::spare::find(&node, &fake.probe(), "a").unwrap().1.rx_checksum);
+    assert_eq!(crate::spare::find(&node, &fake.probe(), "a").unwrap().1.rx_checksum, Some(true));
     fake.write("proc/77/maps", &format!("1000-2000 rw-s 0 00:14 1 /{DEVICE}/resource0\n"));
     for name in ["a", "5e:00.1"] {
         let error = crate::spare::find(&node, &fake.probe(), name).unwrap_err().to_string();

@@ -1,5 +1,6 @@
 //! Tests of NIC setup. `net_null` stands in for a NIC: it has RSS and a link, and refuses everything else.
 
+use crate::device::Ethdev;
 use crate::device::open::Core;
 use crate::nic::{ControlTraffic, Driver, Fec, FlowControl, NicSettings};
 use crate::testing::start_eal;
@@ -10,6 +11,7 @@ use arrayvec::ArrayVec;
 use dpdk_sys::{SLUICE_RSS_FLOWS, SLUICE_RSS_INNER, rte_eth_conf};
 use etherparse::PacketBuilder;
 use nix::sched::{CloneFlags, unshare};
+use std::sync::Arc;
 
 fn spec(settings: NicSettings) -> DeviceSpec {
     DeviceSpec::null("nic").unwrap().treated_as_nic(settings)
@@ -52,7 +54,7 @@ fn unsupported_offload_error_names_key_driver_and_remedy() {
     let (eal, pool) = start_eal();
     let plain = NicSettings::default;
     for (settings, key) in [
-        (NicSettings { rx_checksum: true, ..plain() }, "`rx_checksum = true`"),
+        (NicSettings { rx_checksum: Some(true), ..plain() }, "`rx_checksum = true`"),
         (NicSettings { tx_checksum: true, ..plain() }, "`tx_checksum = true`"),
         (NicSettings { inner_rss: true, ..plain() }, "`inner_rss = true`"),
     ] {
@@ -107,6 +109,15 @@ fn tx_checksum_offload_requires_outer_udp_support_in_driver() {
 }
 
 #[test]
+fn nic_without_rx_checksum_offload_is_not_refused_by_default() {
+    let (eal, _) = start_eal();
+    for driver in ["net_ice", "net_virtio"] {
+        let conf = configured(&eal, driver, NicSettings::default(), 0);
+        assert_eq!(conf.map(|conf| conf.rxmode.offloads), Ok(0), "{driver}");
+    }
+}
+
+#[test]
 fn nic_without_flow_rules_starts_and_reports_unprotected_traffic() {
     let (eal, pool) = start_eal();
     let mut core = Core::plug(&eal, &spec(NicSettings::default())).unwrap();
@@ -142,7 +153,7 @@ fn kernel_removal_request_marks_nic_removed_until_replugged() {
 }
 
 /// A tap treated as a NIC. DPDK's tap driver implements receive checksum offload in software.
-fn tap_as_nic(rx_checksum: bool) -> DeviceSpec {
+fn tap_as_nic(rx_checksum: Option<bool>) -> DeviceSpec {
     let settings = NicSettings { rx_checksum, ..NicSettings::default() };
     DeviceSpec::tap("nic", "tap0", MacSource::Random).unwrap().treated_as_nic(settings)
 }
@@ -158,23 +169,28 @@ fn rx_checksum_offload_marks_only_valid_udp_frames_when_enabled() {
     packet().tcp(1, 4789, 0, 1).write(&mut tcp, &[7; 100]).unwrap();
     let mut damaged = udp.clone();
     damaged[100] ^= 1;
-    for is_on in [true, false] {
-        let start = |spec| {
-            let mut device = Device::plug(&eal, &spec).unwrap();
-            (device.start(&DeviceConfig::bridge(1500), &pool).unwrap(), device)
-        };
-        let (mut nic, mut wire) =
-            (start(tap_as_nic(is_on)), start(DeviceSpec::af_packet("tap0").unwrap()));
+    for (driver, rx_checksum, is_on) in [
+        ("net_bnxt", Some(true), true),
+        ("net_bnxt", None, false),
+        ("net_iavf", None, true),
+        ("net_iavf", Some(false), false),
+    ] {
+        let mut core = Core::plug(&eal, &tap_as_nic(rx_checksum)).unwrap();
+        core.override_driver(Driver::named(driver));
+        let mut tap = Ethdev { core: Arc::new(core), running: None };
+        let mut nic = tap.start(&DeviceConfig::bridge(1500), &pool).unwrap();
+        let mut socket = Device::plug(&eal, &DeviceSpec::af_packet("tap0").unwrap()).unwrap();
+        let mut wire = socket.start(&DeviceConfig::bridge(1500), &pool).unwrap();
         let mut frames = ArrayVec::from([&udp, &damaged, &tcp].map(|it| pool.frame(it).unwrap()));
-        assert_eq!(wire.0.transmit[0].transmit(&mut frames), 3);
+        assert_eq!(wire.transmit[0].transmit(&mut frames), 3);
         let deadline = crate::ticks() + 30 * crate::ticks_per_second(&eal);
         while !frames.is_full() && crate::ticks() < deadline {
-            nic.0.receive[0].receive(&mut frames);
+            nic.receive[0].receive(&mut frames);
         }
         let verified: Vec<_> = frames.iter().map(Mbuf::is_checksum_verified).collect();
-        assert_eq!(verified, [is_on, false, false]);
+        assert_eq!(verified, [is_on, false, false], "{driver}");
     }
-    let mut core = Core::plug(&eal, &tap_as_nic(true)).unwrap();
+    let mut core = Core::plug(&eal, &tap_as_nic(Some(true))).unwrap();
     core.override_driver(Driver::named("net_virtio"));
     let error = core.start(&DeviceConfig::bridge(1500), &pool).unwrap_err();
     assert!(matches!(error, DeviceError::Offload { key: "rx_checksum", .. }), "{error}");
