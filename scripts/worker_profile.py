@@ -18,7 +18,8 @@ from typing import NamedTuple
 LOOKUPS, REST = "MAC lookups", "poll loop, kernel and the rest"
 # The first match counts. Helpers such as the mbuf accessors are in no stage, and so count for their callers.
 STAGES = {
-    "memif driver and mbufs": r"rte-rs/src/(memif/|mempool|queue)|librte_",
+    "DPDK's driver and pool": r"librte_|dpdk-sys/",
+    "memif driver and mbufs": r"rte-rs/src/(memif/|mempool|queue)",
     "parse and classify": r"pipeline/parse/",
     "check and strip tunnel headers": r"pipeline/decap/",
     "UDP checksums": r"checksum|pipeline/payloads",
@@ -95,7 +96,7 @@ def _record(case: str, sluiced: Path, tools: Path) -> list[Sample]:
         data = Path(folder, "perf.data")
         # With one CPU, perf would miss the mappings of a daemon that starts on another.
         said = _run("perf", "record", "--quiet", "--no-buildid", "--event=cpu-clock", "--all-cpus", f"--output={data}", "--",
-                    tools / "sluice-perf", "all", "--rows=P15,P16,P17", f"--cases={case}", "--devices=sluice", "--rounds=1",
+                    tools / "sluice-perf", "all", "--rows=P15,P16,P17,P19", f"--cases={case}", "--devices=sluice", "--rounds=1",
                     "--continuous", f"--device-cpu={CPU}", f"--folder={folder}", f"--sluiced={sluiced}",
                     f"--generator={tools / 'sluice-loadgen'}")
         lines = _SAMPLE.findall(_run("perf", "script", f"--input={data}", f"--cpu={CPU}", "--no-demangle",

@@ -93,7 +93,12 @@ pub enum Order {
     Incremental,
     /// Pseudo-random, and the same in every run.
     Random,
+    /// As `Random`, and each flow sends a train of frames in a row.
+    Trains,
 }
+
+/// The frames of a train: the segments of one TCP super-frame of 64 KiB at an MTU of 1500.
+const TRAIN: u64 = 45;
 
 /// The flows of a stream: `count` combinations of source, destination and VLAN. The n-th source sends to the n-th
 /// destination in one VLAN, so the load on a MAC table or flow cache grows linearly with the number of MACs.
@@ -174,6 +179,7 @@ impl Flows {
                 flow
             }
             Order::Random => scatter(sequence, self.count),
+            Order::Trains => scatter(sequence / TRAIN, self.count),
         }
     }
 
@@ -219,6 +225,14 @@ mod tests {
                 assert_eq!(*lanes.entry(flow.source).or_insert(flow.lane), flow.lane);
             }
         }
+    }
+
+    #[test]
+    fn trains_change_flow_after_45_frames() {
+        let mut flows = Flows::new(macs(0, 5000), macs(9000, 5000), 10, Order::Trains);
+        let sent: Vec<Flow> = (0..450).map(|sequence| flows.take(sequence)).collect();
+        let lens: Vec<usize> = sent.chunk_by(Flow::eq).map(<[Flow]>::len).collect();
+        assert_eq!(lens, [45; 10]);
     }
 
     proptest! {

@@ -4,6 +4,8 @@
 # `DEVICE describe` prints TOML:
 #   name          as reports call it
 #   works         which it can do of "access", "trunks", "encap", "decap", "vhost", "mlag", "gateway", "flood"
+#   ethdev_works  which of them it can do if ETHDEV is set (none)
+#   ethdev_copies it then needs ZERO_COPY=no (false)
 #   routed_peers  it knows UNDERLAY, PEERS and PEERS_PER_VNI (false)
 #   missing       what has to be installed first, if anything
 #   warm_up_us    how much longer it has to warm up for each station (0)
@@ -23,6 +25,7 @@
 #   UNDERLAY_MTU       what the tunnel's packets need
 #   UNDERLAY           set if the peers are behind a router: "ipv4", "ipv6", or "two-uplinks" with the socket far2.sock
 #   PEERS, PEERS_PER_VNI   the number of VXLAN peers, in all and in each VNI: see `tunnels`
+#   ETHDEV             "net_memif" if it has to use that driver of DPDK in place of its own: see `memif`
 #   REDUNDANT          "yes" if a device that can should have its trunk on an MLAG, as for the work "mlag"
 #
 # The user may set ZERO_COPY=no, to have every device copy frames as it must when it is the memif server.
@@ -34,7 +37,7 @@ VTEP=192.0.2.1 GENERATOR_VTEP=192.0.2.2
 
 # By port number: the device's address on each uplink, and the generator's, which is the router to PEER_PREFIX.
 UPLINK=([1]=$VTEP/24 [2]=198.51.100.1/24) ROUTER=([1]=$GENERATOR_VTEP) PEER_PREFIX=198.18.0.0/16
-UNDERLAY=${UNDERLAY-}
+UNDERLAY=${UNDERLAY-} ETHDEV=${ETHDEV-}
 # shellcheck disable=SC2034
 case $UNDERLAY in
 two-uplinks) ROUTER[2]=198.51.100.2 ;;

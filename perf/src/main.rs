@@ -62,7 +62,7 @@ enum Bench {
     },
     /// The gateway beside testpmd, VPP, Open vSwitch and the Linux bridge: ratios by number of VLANs and MACs.
     Peers(Peers),
-    /// The rows P1 to P18, all or some, into one folder: figures as JSON and CSV, and a report to read in a browser.
+    /// The rows P1 to P19, all or some, into one folder: figures as JSON and CSV, and a report to read in a browser.
     All(All),
     /// Check whether one run of `all` is slower than another: exit code 13 if it is.
     Compare(Compare),

@@ -359,8 +359,9 @@ impl Keys<'_> {
         match order {
             None | Some("incremental") => Ok(Order::Incremental),
             Some("random") => Ok(Order::Random),
+            Some("trains") => Ok(Order::Trains),
             Some(other) => {
-                let remedy = "write \"incremental\" or \"random\"";
+                let remedy = "write \"incremental\", \"random\" or \"trains\"";
                 Err(self.error("order", format!("{other:?} is not a valid order"), remedy))
             }
         }

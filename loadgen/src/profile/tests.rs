@@ -120,10 +120,7 @@ fn invalid_stream_value_error_has_key_and_remedy() {
         ("source = \"01:00:00:00:00:01\"", "streams.up.source: 01:00:00:00:00:01 is not a unicast"),
         ("source = \"x\"", "streams.up.source: \"x\" is not a MAC address; write a unicast"),
         ("source = \"02:ff:ff:ff:ff:ff\"\nsources = 2", "start lower"),
-        (
-            "order = \"up\"",
-            "streams.up.order: \"up\" is not a valid order; write \"incremental\" or",
-        ),
+        ("order = \"up\"", "streams.up.order: \"up\" is not a valid order; write \"incremental\","),
         ("broadcast = 2.0", "streams.up.broadcast: 2 is not a valid share; write a fraction"),
         ("payloads = -1.0", "streams.up.payloads: -1 is not a valid share"),
         ("rate = 0.0", "streams.up.rate: 0 is not a valid rate; write frames per second"),

@@ -23,7 +23,7 @@ pub(crate) struct All {
     /// Only these rows, such as P1,P7.
     #[arg(long, value_delimiter = ',', value_parser = row)]
     rows: Vec<String>,
-    /// Of P15 to P18, only these cases.
+    /// Of P15 to P19, only these cases.
     #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new(suite::cases()))]
     cases: Vec<String>,
     /// How many turns each device gets; by default 5, with --quick 2.
@@ -45,10 +45,10 @@ pub(crate) struct All {
     /// row, ./scripts/bench chooses target/bench-gateway or target/bench-ROW instead.
     #[arg(long, value_name = "FOLDER", default_value = "target/bench")]
     folder: PathBuf,
-    /// `sluiced`, without which P1, P7, P13 to P18 are left out.
+    /// `sluiced`, without which P1, P7, P13 to P19 are left out.
     #[arg(long, value_name = "FILE")]
     sluiced: Option<PathBuf>,
-    /// `sluice-loadgen`, without which P1, P7, P13 to P18 are left out.
+    /// `sluice-loadgen`, without which P1, P7, P13 to P19 are left out.
     #[arg(long, value_name = "FILE")]
     generator: Option<PathBuf>,
     /// `scripts/bench`, without which P9, P10 and P12 are left out.
@@ -70,7 +70,7 @@ pub(crate) struct All {
 
 fn row(text: &str) -> Result<String, String> {
     let row = suite::rows().find(|row| row.eq_ignore_ascii_case(text));
-    row.map(str::to_owned).ok_or_else(|| "write P1 to P18, stages or ablation".to_owned())
+    row.map(str::to_owned).ok_or_else(|| "write P1 to P19, stages or ablation".to_owned())
 }
 
 impl All {

@@ -64,8 +64,7 @@ pub enum Frames {
 }
 
 impl Frames {
-    /// Returns the repeating sequence of frame lengths, without tag and FCS.
-    pub(super) const fn lengths(self) -> &'static [u16] {
+    const fn lengths(self) -> &'static [u16] {
         match self {
             Self::Short => &[60],
             Self::Imix => &[60, 566, 60, 60, 566, 60, 1514, 60, 566, 60, 566, 60],
@@ -103,6 +102,7 @@ pub enum Underlay {
 
 /// The parameters of a case that every workload takes. Those of tunnels have no effect without a tunnel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "flags of the command line")]
 pub struct Variant {
     /// The frames' payload protocol.
     #[arg(long, default_value = "raw")]
@@ -123,6 +123,12 @@ pub struct Variant {
     /// All devices copy frames, as Sluice does by default.
     #[arg(long)]
     pub copy: bool,
+    /// All devices use DPDK's driver for memif, through the same calls as a NIC's driver.
+    #[arg(long)]
+    pub ethdev: bool,
+    /// Each flow sends 45 frames in a row, as TCP does.
+    #[arg(long)]
+    pub trains: bool,
 }
 
 impl Variant {
@@ -134,6 +140,8 @@ impl Variant {
         underlay: Underlay::Ipv4,
         redundant: false,
         copy: false,
+        ethdev: false,
+        trains: false,
     };
 
     /// Number of peers in each VNI.
@@ -189,18 +197,32 @@ impl Case {
         self.work.has_tunnel() && self.variant.underlay == Underlay::TwoUplinks
     }
 
-    /// The MTU that the longest packet needs.
-    pub(super) fn mtu(self) -> u32 {
-        if !self.work.has_tunnel() || self.frames == Frames::Short {
-            return 1500;
+    /// The bytes that the tunnel adds to a frame.
+    const fn overhead(self) -> u16 {
+        match self.variant.underlay {
+            _ if !self.work.has_tunnel() => 0,
+            Underlay::Ipv6 => 70,
+            Underlay::Ipv4 | Underlay::TwoUplinks => 50,
         }
-        if self.variant.underlay == Underlay::Ipv6 { 1570 } else { 1550 }
+    }
+
+    /// The MTU of the links: what the longest packet needs, except that `net_memif` has no more than 1500.
+    pub(super) fn mtu(self) -> u32 {
+        let is_raised = self.frames != Frames::Short && !self.variant.ethdev;
+        1500 + if is_raised { u32::from(self.overhead()) } else { 0 }
+    }
+
+    /// Returns the repeating sequence of frame lengths, without tag and FCS, cut to what the MTU carries.
+    pub(super) fn lengths(self) -> impl Iterator<Item = u32> {
+        let longest = self.mtu() + 14 - u32::from(self.overhead());
+        self.frames.lengths().iter().map(move |len| u32::from(*len).min(longest))
     }
 }
 
 impl fmt::Display for Case {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Variant { inner, peers, checksums, underlay, redundant, copy } = self.variant;
+        let Variant { inner, peers, checksums, underlay, redundant, copy, ethdev, trains } =
+            self.variant;
         f.write_str(match self.frames {
             Frames::Short => "",
             Frames::Imix => "IMIX, ",
@@ -238,6 +260,8 @@ impl fmt::Display for Case {
             Inner::Both => ", IPv4 and IPv6",
         };
         let copy = if copy { ", with copies" } else { "" };
-        write!(f, "{inner}, {}{copy}", macs_label(self.macs as usize))
+        let trains = if trains { ", in trains" } else { "" };
+        let ethdev = if ethdev { ", on net_memif" } else { "" };
+        write!(f, "{inner}, {}{trains}{ethdev}{copy}", macs_label(self.macs as usize))
     }
 }

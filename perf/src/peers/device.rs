@@ -20,6 +20,8 @@ pub enum Role {
     Gateway,
     /// A baseline that inspects no frames, to show the cost of the drivers.
     Drivers,
+    /// A baseline that only swaps the MACs, to show the cost of the drivers and of one write to each frame.
+    Macswap,
     /// An older release of Sluice.
     Baseline,
     /// Another switch that does the same work as the gateway.
@@ -52,6 +54,10 @@ pub struct Device {
     pub part: Role,
     /// The workloads that the device supports.
     pub(super) works: Vec<Work>,
+    /// The workloads that it supports on DPDK's `net_memif`.
+    ethdev_works: Vec<Work>,
+    /// Whether it cannot use that driver's zero copy.
+    ethdev_copies: bool,
     /// A required program that is not installed, if any.
     pub(crate) missing: Option<String>,
     /// The largest supported MTU.
@@ -69,7 +75,8 @@ pub struct Device {
 
 impl Device {
     /// Names of the built-in device scripts.
-    pub const SCRIPTS: [&str; 5] = ["testpmd", "sluice", "vpp", "open-vswitch", "linux-bridge"];
+    pub const SCRIPTS: [&str; 6] =
+        ["testpmd", "sluice", "vpp", "open-vswitch", "linux-bridge", "testpmd-macswap"];
 
     /// Returns the built-in devices named in `only` (all if it is empty), followed by those of the programs in
     /// `others`.
@@ -91,7 +98,7 @@ impl Device {
         let output = output.map_err(|error| refused(error.to_string()))?;
         let device: Self = toml::from_slice(&output.stdout)
             .map_err(|error: toml::de::Error| refused(error.message().to_owned()))?;
-        if device.name.is_empty() || device.works.is_empty() {
+        if device.name.is_empty() || device.works.is_empty() && device.ethdev_works.is_empty() {
             return Err(refused("it has to print a name and its works".to_owned()));
         }
         Ok(Self { program: program.to_owned(), ..device })
@@ -103,7 +110,12 @@ impl Device {
         // A device that leaves frames unchanged needs no tunnels, and has only two ports.
         let reaches_peers =
             !case.is_routed() || self.routed_peers || self.keeps_tags && !case.has_two_uplinks();
-        self.missing.is_none() && self.works.contains(&case.work) && fits && reaches_peers
+        let does_work = if case.variant.ethdev {
+            self.ethdev_works.contains(&case.work) && (case.variant.copy || !self.ethdev_copies)
+        } else {
+            self.works.contains(&case.work)
+        };
+        self.missing.is_none() && does_work && fits && reaches_peers
     }
 
     /// Whether the device runs `case` as a member of a cluster.
@@ -123,6 +135,7 @@ impl Device {
         command.arg("run").stdout(log.try_clone()?).stderr(log);
         command.env("FOLDER", folder).env("SLUICED", &trial.sluiced).env("WORK", name(&case.work));
         command.env("REDUNDANT", if case.is_redundant() { "yes" } else { "no" });
+        command.env("ETHDEV", if case.variant.ethdev { "net_memif" } else { "" });
         if case.is_routed() {
             command.env("UNDERLAY", name(&case.variant.underlay));
         }

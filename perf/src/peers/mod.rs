@@ -89,7 +89,7 @@ pub struct PeerPoint {
     pub rates: Vec<f64>,
     /// Number of rounds in which the generator was near its own limit, so that the device's rate is understated.
     pub generator_limited: usize,
-    /// Number of frames received back. In `P15` to `P18`, one batch in eight is verified in full.
+    /// Number of frames received back. In `P15` to `P19`, one batch in eight is verified in full.
     pub verified: u64,
     /// Number of frames that were corrupted, duplicated, or sent to the wrong port, VLAN or peer.
     pub wrong: u64,

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use super::case::{Case, Underlay, Variant, Work, name};
-use super::device::Device;
+use super::device::{Device, Role};
 
 /// The generator's interfaces: the trunk, the other side, and a second uplink.
 pub(super) const ENDS: [&str; 3] = ["near", "far", "far2"];
@@ -43,16 +43,20 @@ pub(super) fn build(device: &Device, case: Case, passes: u32) -> String {
     let stations = (case.macs / passes / 2).max(1);
     let (inner, broadcast) = (name(&case.variant.inner), u8::from(case.work == Work::Flood));
     let verified = if case.variant == Variant::PLAIN { 1.0 } else { VERIFIED };
+    let order = if case.variant.trains { "trains" } else { "random" };
     for ((from, vlan, tag), (to, arrives, _)) in directions {
-        let octets: Vec<u32> =
-            case.frames.lengths().iter().map(|len| u32::from(len + tag)).collect();
+        let octets: Vec<u32> = case.lengths().map(|len| len + tag).collect();
         let _ = writeln!(
             text,
             "[streams.{from}]\nfrom = '{from}'\nto = '{to}'\nvlan = '{vlan}'\narrives = '{arrives}'\n\
-             octets = {}\npayloads = {PAYLOADS}\nstations = {stations}\norder = 'random'\n\
+             octets = {}\npayloads = {PAYLOADS}\nstations = {stations}\norder = '{order}'\n\
              inner = '{inner}'\nbroadcast = {broadcast}.0\nverified = {verified:.3}",
             toml::Value::from(octets)
         );
+        if device.part == Role::Macswap {
+            // Frames between equal addresses pass the verification after a swap.
+            text.push_str("source = '02:00:00:00:00:01'\ndestination = '02:00:00:00:00:01'\n");
+        }
         if case.has_two_uplinks() && *to == ENDS[1] {
             let _ = writeln!(text, "also_to = '{}'", ENDS[2]);
         }

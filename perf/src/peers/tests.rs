@@ -5,7 +5,7 @@ use super::*;
 #[test]
 fn throughput_ratio_uses_the_fastest_competitor_of_the_same_round() {
     let devices = Device::all(&[], &[]).unwrap();
-    let [drivers, gateway, one, other, _] = &devices[..] else { panic!("{devices:?}") };
+    let [drivers, gateway, one, other, ..] = &devices[..] else { panic!("{devices:?}") };
     let case = Case::new(Work::Access, 1);
     let sample = |device, round, rate| Sample {
         device,
@@ -58,6 +58,15 @@ fn case_label_names_only_the_parameters_that_are_set() {
         Case { variant, frames: Frames::Imix, ..plain }.to_string(),
         "IMIX, 20 VLANs -> VXLAN, 50 peers, UDP checksums, IPv4, 1 000 stations"
     );
+}
+
+#[test]
+fn imix_is_cut_only_to_fit_the_mtu_of_net_memif() {
+    for (ethdev, expected) in [(false, (1550, Some(1514))), (true, (1500, Some(1464)))] {
+        let variant = Variant { ethdev, ..Variant::PLAIN };
+        let case = Case { frames: Frames::Imix, variant, ..Case::new(Work::Gateway, 1000) };
+        assert_eq!((case.mtu(), case.lengths().max()), expected);
+    }
 }
 
 #[test]

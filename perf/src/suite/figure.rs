@@ -193,7 +193,7 @@ impl fmt::Display for Status {
     }
 }
 
-/// One benchmark of the suite: P1 to P18, `stages` or `ablation`.
+/// One benchmark of the suite: P1 to P19, `stages` or `ablation`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Row {
     /// The row's identifier, such as `P1`.

@@ -37,7 +37,7 @@ pub struct Plan {
     pub size: Size,
     /// IDs of the benchmarks to run, such as `P1`; empty means all.
     pub rows: Vec<String>,
-    /// Names of the cases of P15 to P18 to run; empty means all.
+    /// Names of the cases of P15 to P19 to run; empty means all.
     pub cases: Vec<String>,
     /// Number of paired rounds of the rows with whole daemons, instead of the number that goes with `size`.
     pub rounds: Option<NonZeroUsize>,
@@ -138,7 +138,7 @@ impl Context<'_> {
     }
 }
 
-const SPECS: [Spec; 20] = [
+const SPECS: [Spec; 21] = [
     Spec {
         id: "P1",
         question: "How fast does one core bridge VLANs, beside its peers?",
@@ -277,6 +277,14 @@ const SPECS: [Spec; 20] = [
                  with a part of its own rate. Latency counts from when a frame was due, and a percentile is the median of \
                  nine runs of 100 ms, so that a stall of the machine spoils only one.",
         run: gateway::latency,
+    },
+    Spec {
+        id: "P19",
+        question: "How fast is one core through a driver of DPDK, as the frames of a NIC come?",
+        method: "As P15 and P17, and every device uses DPDK's driver net_memif, so that only the switches differ. Its MTU \
+                 is 1500, so the longest frames of IMIX have 1468 bytes. testpmd in macswap mode adds one write to each \
+                 frame. VPP needs its DPDK plugin, and runs only the case with copies.",
+        run: |context| gateway::rates(context, "P19"),
     },
     Spec {
         id: "stages",

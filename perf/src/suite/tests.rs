@@ -37,7 +37,8 @@ fn in_process_benchmarks_produce_results_and_others_report_missing_programs() {
     assert_eq!(result.ending, Ending::Complete);
     for row in &result.rows {
         match row.id.as_str() {
-            "P1" | "P7" | "P9" | "P10" | "P12" | "P13" | "P14" | "P15" | "P16" | "P17" | "P18" => {
+            "P1" | "P7" | "P9" | "P10" | "P12" | "P13" | "P14" | "P15" | "P16" | "P17" | "P18"
+            | "P19" => {
                 let Status::NotRun(why) = &row.status else { panic!("{row:?}") };
                 assert!(why.ends_with("was not given"), "{row:?}");
             }

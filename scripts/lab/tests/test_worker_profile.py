@@ -15,6 +15,9 @@ class WorkerProfile(unittest.TestCase):
         self.assertEqual(attribute(1, 0, files), Sample(1, 0, "UDP checksums", "fwd/src/checksum.rs"))
         self.assertEqual(attribute(1, 0, files[:1]).stage, REST)
 
+    def test_a_driver_of_dpdk_is_a_stage_of_its_own(self) -> None:
+        self.assertEqual(attribute(1, 0, ["/usr/lib/librte_net_memif.so.23"]).stage, "DPDK's driver and pool")
+
     def test_idle_time_and_a_late_lookup_are_left_out(self):
         def is_lookup(ms):
             return (2000 <= ms < 3000 and ms % 2) or ms == 4500
