@@ -144,7 +144,7 @@ build_targets() {
 
 build_binaries() { build_targets --bin sluiced --bin sluice --bin sluice-witness "$@"; }
 
-build_benchmarks() { build_binaries --bin sluice-perf --bin sluice-loadgen; }
+build_benchmarks() { build_binaries --bin sluice-perf --bin sluice-perf-worker --bin sluice-loadgen; }
 
 # Builds a release from the git history, once, into $SLUICE_TARGET/release-RELEASE/target: build_old_release RELEASE COMMIT PROFILE.
 build_old_release() {

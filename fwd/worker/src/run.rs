@@ -191,6 +191,7 @@ impl Loop {
 
     /// Runs until asked to stop, then sends the queued frames. A gap of more than `stall` ticks between iterations
     /// counts as a stall.
+    #[inline(never)] // The instruction budget finds the loop by this function's name.
     pub(crate) fn run(&mut self, sharing: Sharing, shared: &Shared, stall: u64) {
         let mut backoff = (sharing != Sharing::Dedicated).then(|| Backoff::new(sharing));
         if backoff.is_some() {

@@ -14,8 +14,8 @@ use bridge_model::types::{BridgePortId, Epoch, Fid, InterfaceId, InvalidName, Ma
 use fwd::counters::{CounterLayout, CounterSlots, WorkerCounters, counters};
 use fwd::mac::{Isa, LearnEvent, MacWriter, Seed, TableError};
 use fwd::{
-    FrameBurst, Image, ImageError, Io, LEARN_RING, Learner, LearnerOptions, Publisher, Worker,
-    WorkerParts, publication,
+    FrameBurst, Image, ImageError, ImageReceiver, Io, LEARN_RING, Learner, LearnerOptions,
+    Publisher, Worker, WorkerParts, publication,
 };
 use rtrb::{Producer, RingBuffer};
 
@@ -58,6 +58,9 @@ pub enum SceneError {
         /// Copies expected.
         expected_copies: u64,
     },
+    /// The benchmark scenario cannot run in this process.
+    #[error("this scene needs DPDK: count it with `./scripts/bench instructions`")]
+    NeedsDpdk,
     /// Flows were not spread over the uplinks.
     #[error("one of the uplinks sent no frame")]
     IdleUplink,
@@ -85,7 +88,7 @@ pub enum SceneError {
 
 impl SceneError {
     /// Fails unless every offered frame was sent and none was copied, as expected between known MACs.
-    pub(super) const fn check_all_sent(offered: u64, sent: u64, copies: u64) -> Result<(), Self> {
+    pub const fn check_all_sent(offered: u64, sent: u64, copies: u64) -> Result<(), Self> {
         if sent == offered && copies == 0 {
             return Ok(());
         }
@@ -124,6 +127,7 @@ pub(super) struct Control {
     topology: Topology,
     view: HostView,
     numbering: Numbering,
+    layout: CounterLayout,
     slots: CounterSlots,
     publisher: Publisher,
     is_quiesced: bool,
@@ -220,37 +224,46 @@ impl Control {
         let image = Arc::new(Image::build(&tables, parts)?);
         learner.install(&image, &StaticMacs::new(), Duration::ZERO);
         let (publisher, receivers) = publication(workers, &image);
-        let forwarder = |receiver| {
-            let (learn, ring) = RingBuffer::new(LEARN_RING);
-            learner.add_ring(ring);
-            let (writer, counters) = counters(layout);
-            let worker = Worker::new(WorkerParts {
-                receiver,
-                learn,
-                punt: RingBuffer::new(1).0,
-                protocol: RingBuffer::new(1).0,
-                samples: RingBuffer::new(1).0,
-                counters: writer,
-                isa,
-                interfaces: tables.interfaces.len(),
-                ticks_per_second: TICKS_PER_SECOND,
-            });
-            Forwarder { worker, counters, ticks: 0 }
-        };
-        let forwarders = receivers.into_iter().map(forwarder).collect();
         let is_quiesced = false;
-        let control = Self {
+        let mut control = Self {
             learner,
             tables,
             image,
             topology,
             view,
             numbering,
+            layout,
             slots,
             publisher,
             is_quiesced,
         };
+        let forwarder = |receiver| {
+            let (parts, counters) = control.worker_parts(receiver, isa);
+            Forwarder { worker: Worker::new(parts), counters, ticks: 0 }
+        };
+        let forwarders = receivers.into_iter().map(forwarder).collect();
         Ok((control, forwarders))
+    }
+
+    /// Returns the inputs of a worker that gets its images from `receiver`, and its counters.
+    pub(super) fn worker_parts(
+        &mut self,
+        receiver: ImageReceiver,
+        isa: Isa,
+    ) -> (WorkerParts, Arc<WorkerCounters>) {
+        let (writer, counters) = counters(self.layout);
+        let parts = WorkerParts {
+            receiver,
+            learn: self.add_learn_ring(),
+            punt: RingBuffer::new(1).0,
+            protocol: RingBuffer::new(1).0,
+            samples: RingBuffer::new(1).0,
+            counters: writer,
+            isa,
+            interfaces: self.tables.interfaces.len(),
+            ticks_per_second: TICKS_PER_SECOND,
+        };
+        (parts, counters)
     }
 
     /// Resolves the next hop of every path to every peer to `mac`.
@@ -290,7 +303,7 @@ impl Control {
         Some((fid, self.image.bridge_ports(fid).next()?.0))
     }
 
-    /// Adds a learn ring, to inject learn events without a worker.
+    /// Adds a learn ring, for a worker or to inject learn events without one.
     pub(super) fn add_learn_ring(&mut self) -> Producer<LearnEvent> {
         let (learn, ring) = RingBuffer::new(LEARN_RING);
         self.learner.add_ring(ring);

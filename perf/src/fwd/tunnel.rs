@@ -3,9 +3,12 @@
 mod frames;
 mod setup;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::types::InterfaceId;
+use fwd::WorkerParts;
+use fwd::counters::WorkerCounters;
 use fwd::frame::{BURST, FrameBurst, Io as _};
 use fwd::mac::Isa;
 use serde::Serialize;
@@ -176,7 +179,7 @@ pub fn count(
 
 /// A tunnel benchmark scenario: a gateway that has learned all MACs, and its prebuilt frames.
 #[derive(Debug)]
-pub(super) struct Scene {
+pub struct Scene {
     setup: Setup,
     rig: Rig,
     sink: Sink,
@@ -193,7 +196,8 @@ pub(super) struct Scene {
 }
 
 impl Scene {
-    pub(super) fn new(setup: Setup, isa: Isa) -> Result<Self, SceneError> {
+    /// Builds the gateway, and teaches it every MAC.
+    pub fn new(setup: Setup, isa: Isa) -> Result<Self, SceneError> {
         let pairs = setup.pairs().count();
         let interfaces = setup.interfaces().iter().copied().map(String::from);
         let rig = Rig::new(&setup.site(), interfaces, 2 * pairs, isa)?;
@@ -225,6 +229,19 @@ impl Scene {
         };
         scene.learn()?;
         Ok(scene)
+    }
+
+    /// Returns the frames that arrive on an interface, in sending order. The trunk is the first interface.
+    pub fn arrivals(&self, interface: InterfaceId) -> impl Iterator<Item = &[u8]> {
+        let frames = &self.frames[interface.index()];
+        self.order.iter().map(|pair| frames.get(*pair as usize))
+    }
+
+    /// Returns the inputs and counters of a worker that forwards in place of the scene's own.
+    pub fn sole_worker(&mut self, isa: Isa) -> (WorkerParts, Arc<WorkerCounters>) {
+        let control = &mut self.rig.control;
+        let receiver = fwd::publication(1, &control.image).1.swap_remove(0);
+        control.worker_parts(receiver, isa)
     }
 
     /// Sends from every MAC until all are learned.

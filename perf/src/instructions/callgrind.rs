@@ -46,9 +46,10 @@ struct InstructionCost {
     cost: u64,
 }
 
-/// Instruction costs by address. Inlined functions keep their own source lines.
+/// Instruction costs, by whether they are in a shared library and by address within their object. Inlined functions
+/// keep their own source lines.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Costs(BTreeMap<u64, InstructionCost>);
+pub struct Costs(BTreeMap<(bool, u64), InstructionCost>);
 
 /// The instructions attributed to one source function.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,8 +68,8 @@ impl Costs {
             profile.lines().find_map(|line| line.strip_prefix("events:")).unwrap_or_default();
         let wanted: Vec<bool> =
             names.split_whitespace().map(|name| event.columns().contains(&name)).collect();
-        let mut costs: BTreeMap<u64, InstructionCost> = BTreeMap::new();
-        let (mut file, mut symbol) = ("", "");
+        let mut costs: BTreeMap<_, InstructionCost> = BTreeMap::new();
+        let (mut file, mut symbol, mut is_library) = ("", "", false);
         // The line after a call holds the callee's inclusive cost. Skip it, since the callee's own lines count it too.
         let mut is_call = false;
         for line in profile.lines() {
@@ -76,6 +77,10 @@ impl Costs {
                 match key {
                     "fl" | "fi" | "fe" => file = value,
                     "fn" => symbol = value,
+                    "ob" => {
+                        is_library =
+                            value.rsplit('/').next().is_some_and(|name| name.contains(".so"));
+                    }
                     "calls" => is_call = true,
                     _ => {}
                 }
@@ -85,7 +90,7 @@ impl Costs {
             if std::mem::take(&mut is_call) {
                 continue;
             }
-            let spent = costs.entry(address).or_insert_with(|| InstructionCost {
+            let spent = costs.entry((is_library, address)).or_insert_with(|| InstructionCost {
                 file: file.to_owned(),
                 number,
                 symbol: symbol.to_owned(),
@@ -94,6 +99,11 @@ impl Costs {
             spent.cost += cost;
         }
         Self(costs)
+    }
+
+    /// Leaves only the costs of the program's own code.
+    pub fn remove_libraries(&mut self) {
+        self.0.retain(|(is_library, _), _| !is_library);
     }
 
     /// Returns the total number of events.

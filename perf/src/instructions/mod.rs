@@ -2,7 +2,8 @@
 //! budget. Cache misses and mispredictions can be simulated too, and have no budget.
 //!
 //! Each benchmark scenario runs in a process of its own under valgrind. That process calls the forwarder through
-//! functions named `counted_forwarding`, and callgrind counts only what runs inside them.
+//! functions named `counted_forwarding`, and callgrind counts only what runs inside them. `worker-ethdev` is the
+//! program of `perf/worker` instead, in which the worker's loop is counted.
 
 mod budget;
 mod callgrind;
@@ -81,6 +82,8 @@ pub enum Scene {
     StormBroadcasts,
     /// A frame between known stations, and one between unknown ones that storm control refuses.
     StormSources,
+    /// As gateway-mlag, through the whole worker on a DPDK driver. Shared libraries, such as the driver, do not count.
+    WorkerEthdev,
 }
 
 /// Number of destinations in the flooding benchmarks.
@@ -131,6 +134,7 @@ impl Scene {
             Self::FloodStream => fwd::stream::count(200, isa, 100),
             Self::StormBroadcasts => hostile::count(Neighbor::LimitedBroadcasts, isa, BURSTS),
             Self::StormSources => hostile::count(Neighbor::LimitedRandomSources, isa, BURSTS),
+            Self::WorkerEthdev => Err(SceneError::NeedsDpdk),
         }
     }
 }
@@ -177,15 +181,18 @@ pub fn count(
     let folder = tempfile::tempdir()?;
     let file = folder.path().join("callgrind.out");
     let mut command = Command::new("valgrind");
-    command.args([
-        "--tool=callgrind",
-        "--collect-atstart=no",
-        "--toggle-collect=*counted_forwarding*",
-    ]);
+    command.args(["--tool=callgrind", "--collect-atstart=no"]);
     command.args(["--compress-strings=no", "--compress-pos=no", "--dump-instr=yes"]);
     command.args(event.option());
     command.arg([OsStr::new("--callgrind-out-file="), file.as_os_str()].join(OsStr::new("")));
-    command.arg(program).args(["count", &scene.name(), "--kernel", kernel]);
+    if scene == Scene::WorkerEthdev {
+        // Without fair turns, the polling worker would keep the thread that stops it from running.
+        command.args(["--fair-sched=yes", "--toggle-collect=*fwd_worker::run::Loop*::run"]);
+        command.arg(program.with_file_name("sluice-perf-worker")).arg(kernel);
+    } else {
+        command.arg("--toggle-collect=*counted_forwarding*");
+        command.arg(program).args(["count", &scene.name(), "--kernel", kernel]);
+    }
     let output = match command.output() {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             return Ok(Count::Skipped("valgrind is not installed".to_owned()));
@@ -197,7 +204,11 @@ pub fn count(
     }
     let said = String::from_utf8_lossy(&output.stdout);
     let frames = said.trim().parse().ok().filter(|_| output.status.success());
-    let costs = Costs::parse(&std::fs::read_to_string(&file).unwrap_or_default(), event);
+    let mut costs = Costs::parse(&std::fs::read_to_string(&file).unwrap_or_default(), event);
+    if scene == Scene::WorkerEthdev {
+        // The driver's instructions depend on the release of DPDK that is installed.
+        costs.remove_libraries();
+    }
     match frames {
         Some(frames) if costs.total() > 0 => Ok(Count::Counted { costs, frames }),
         _ => {

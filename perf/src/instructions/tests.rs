@@ -22,6 +22,7 @@ cfn=memcpy
 calls=2 0x900
 0x10c 5 20
 
+ob=/lib/libc.so.6
 fl=???
 fn=memcpy
 0x900 0 40
@@ -31,6 +32,13 @@ totals: 190
 #[test]
 fn callee_cost_is_not_counted_again_in_the_caller() {
     assert_eq!(Costs::parse(PROFILE, Event::Instructions).total(), 190);
+}
+
+#[test]
+fn library_cost_can_be_removed_even_at_an_address_of_the_program() {
+    let mut costs = Costs::parse(&PROFILE.replace("0x900", "0x100"), Event::Instructions);
+    costs.remove_libraries();
+    assert_eq!(costs.total(), 150);
 }
 
 #[test]
@@ -81,7 +89,8 @@ fn checked_in_instruction_budget_covers_every_benchmark_scenario() {
 
 #[test]
 fn every_benchmark_scenario_sends_the_expected_number_of_frames() {
-    for scene in Scene::value_variants() {
+    // The program of `worker-ethdev` checks its own frames whenever it is counted.
+    for scene in Scene::value_variants().iter().filter(|scene| **scene != Scene::WorkerEthdev) {
         let frames = match scene {
             Scene::FloodPeers => 64 * 50,
             // Only its unicast counts.

@@ -56,6 +56,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("cli", &["bridge-model", "proto", "atomic-file", "shared-features"]),
     ("daemon", &DAEMON_DEPENDENCIES),
     ("perf", &["bridge-model", "fwd", "loadgen", "wire", "atomic-file"]),
+    ("perf-worker", &["bridge-model", "fwd", "fwd-worker", "perf", "rte-rs"]),
     // `fuzz` uses every crate with a parser. It links DPDK for the node file, but never starts it.
     (
         "fuzz",
