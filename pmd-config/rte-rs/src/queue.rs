@@ -112,6 +112,10 @@ impl RawQueue {
             // SAFETY: the queue is set up and started, no other thread polls it (`&mut self`), and `free` has `asked`
             // elements. Receive callbacks are skipped, because none is installed.
             let received = unsafe { function(queue, free, asked) }.min(asked);
+            // SAFETY: the driver has filled `received` slots.
+            let frames = unsafe { std::slice::from_raw_parts(free, received.into()) };
+            // SAFETY: the driver has handed these buffers over.
+            unsafe { prepare_received(frames) };
             count += received;
             if received < asked {
                 break;
@@ -155,6 +159,21 @@ impl RawQueue {
         // SAFETY: the queue is set up and started, no other thread uses it (`&mut self`), and the caller gives up the
         // `count` buffers.
         usize::from(unsafe { function(queue, frames, count) }.min(count))
+    }
+}
+
+/// Starts to fetch the frames' headers, which the device has written, so that they arrive during the driver's next call.
+/// Also clears the verdict on the checksum of each buffer's previous frame, which the vector code of virtio leaves.
+///
+/// # Safety
+/// The caller owns the buffers.
+#[inline]
+unsafe fn prepare_received(frames: &[*mut rte_mbuf]) {
+    for raw in frames.iter().copied().filter_map(NonNull::new) {
+        // SAFETY: the caller owns the buffer and does not use it meanwhile, and it is not freed here.
+        let mut frame = ManuallyDrop::new(unsafe { Mbuf::from_raw(raw) });
+        frame.prefetch_headers();
+        frame.head_mut().ol_flags &= !dpdk_sys::SLUICE_CHECKSUM_VERIFIED;
     }
 }
 

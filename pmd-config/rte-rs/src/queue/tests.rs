@@ -52,8 +52,10 @@ fn backlog_never_uses_up_a_ring_that_refills_like_i40e() {
     driver.rx_pkt_burst = Some(receive);
     driver.rxq.data = rings.as_mut_ptr();
     queue.fast_path = &raw const driver;
+    // This driver writes no slot, so each holds a frame already.
+    let frame = pool.allocate().unwrap();
     for _ in 0..1000 {
-        assert_eq!(queue.receive(&mut [MaybeUninit::uninit(); BURST]), BURST);
+        assert_eq!(queue.receive(&mut [MaybeUninit::new(frame.as_raw()); BURST]), BURST);
     }
     assert_eq!(ring.fewest_armed, DESCRIPTORS - 2 * REFILL);
 }
@@ -74,4 +76,18 @@ fn burst_keeps_its_order_over_two_calls_and_any_nic_gets_short_frames_padded() {
         frame.resize(frame.len().max(60), 0);
     }
     assert_eq!(burst.iter().map(Mbuf::bytes).collect::<Vec<_>>(), frames);
+}
+
+#[test]
+fn driver_that_keeps_old_flags_does_not_pass_a_checksum_as_verified() {
+    let (eal, pool) = start_eal();
+    let mut device = Device::plug(&eal, &DeviceSpec::ring("stale").unwrap()).unwrap();
+    let mut queues = device.start(&DeviceConfig::bridge(1500), &pool).unwrap();
+    let mut burst = ArrayVec::from([pool.frame(&[0; 60]).unwrap()]);
+    burst[0].head_mut().ol_flags |= dpdk_sys::SLUICE_CHECKSUM_VERIFIED;
+
+    queues.transmit[0].transmit(&mut burst);
+    queues.receive[0].receive(&mut burst);
+
+    assert!(!burst[0].is_checksum_verified());
 }

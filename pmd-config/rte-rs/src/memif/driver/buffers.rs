@@ -101,6 +101,15 @@ pub(super) unsafe fn set_frame(buffer: *mut rte_mbuf, len: u32) {
 }
 
 impl Mbuf {
+    /// Prefetches the headers of a received frame: the first cache line, which will be rewritten, and the second, into
+    /// which those of a tunnel packet reach.
+    #[inline]
+    pub(crate) fn prefetch_headers(&self) {
+        let frame = self.bytes().as_ptr();
+        prefetch_to_write(frame);
+        prefetch(second_line(frame, self.head().data_len.into()));
+    }
+
     /// Prefetches what a short frame and its tunnel headers will overwrite in this empty buffer. A NIC or a memif peer
     /// has read those lines last.
     #[inline]
