@@ -117,9 +117,17 @@ fn find_dpdk() -> pkg_config::Library {
 }
 
 fn main() {
-    for input in
-        ["build.rs", "wrapper.h", "nic.h", "nic.c", "shim.h", "shim.c", "vhost.h", "vhost.c"]
-    {
+    for input in [
+        "build.rs",
+        "wrapper.h",
+        "nic.h",
+        "nic.c",
+        "shim.h",
+        "shim.c",
+        "stash.c",
+        "vhost.h",
+        "vhost.c",
+    ] {
         println!("cargo::rerun-if-changed={input}");
     }
     // `tests/missing_tools.rs` runs this script.
@@ -134,7 +142,7 @@ fn main() {
     let machine = ["-include", "rte_config.h", "-march=corei7", "-mrtm"];
 
     let mut shim = cc::Build::new();
-    shim.files(["nic.c", "shim.c", "vhost.c"])
+    shim.files(["nic.c", "shim.c", "stash.c", "vhost.c"])
         .includes(&dpdk.include_paths)
         .warnings(true)
         .flag_if_supported("-std=gnu11");

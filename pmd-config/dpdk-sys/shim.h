@@ -26,6 +26,15 @@ void sluice_mempool_put(struct rte_mempool *pool, void *const *objects, unsigned
  */
 int sluice_mempool_file(const struct rte_mempool *pool, uintptr_t *base, size_t *len);
 
+/* The most buffers in a worker's stash (stash.c): what two transmit rings of the default size free at once. */
+#define SLUICE_STASH 2048
+
+/* Registers the pool operations of stashes, and returns their index or a negative errno. */
+int sluice_stash_register(void);
+
+/* Gives the lcores 1 to `count` a stash in a pool that no thread uses yet. Returns 0 or a negative errno. */
+int sluice_stash_add(struct rte_mempool *pool, int operations, unsigned int count);
+
 /* rte_errno of the calling thread. */
 int sluice_rte_errno(void);
 

@@ -332,12 +332,13 @@ fn make_pool(eal: &Eal, plan: &Plan, pool: &PlannedPool) -> Result<Mempool, Brin
     };
     let options = PoolOptions {
         name: format!("frames{}", pool.numa),
-        mbufs: pool.buffers.saturating_add(pool.spare).saturating_add(pool.hand_over),
+        mbufs: pool.capacity(),
         data_room: pool.data_room,
         cache: u16::try_from(pool.cache).unwrap_or(u16::MAX),
         numa_node,
     };
-    Mempool::new(eal, &options).map_err(|source| BringUpError::Pool { numa: pool.numa, source })
+    Mempool::with_stashes(eal, &options, pool.stashes)
+        .map_err(|source| BringUpError::Pool { numa: pool.numa, source })
 }
 
 fn start_device(

@@ -2,13 +2,14 @@
 
 use crate::eal::Eal;
 use crate::errno::Errno;
-use crate::log;
+use crate::log::{self, LogLevel};
 use crate::mbuf::{HEADROOM, Mbuf, extend_from_raw};
 use crate::remedy::Diagnosis;
 use arrayvec::ArrayVec;
 use dpdk_sys::{rte_mbuf, rte_mempool};
 use std::ffi::CString;
 use std::ptr::NonNull;
+use std::sync::LazyLock;
 
 /// Parameters of a new pool.
 #[derive(Clone, Debug)]
@@ -81,9 +82,39 @@ pub const fn data_room_for_mtu(mtu: u16) -> u16 {
 }
 
 impl Mempool {
+    /// The most buffers that a worker keeps in its [stash](Self::with_stashes).
+    pub const STASH: u32 = dpdk_sys::SLUICE_STASH;
+
     /// Creates a pool.
     pub fn new(_eal: &Eal, options: &PoolOptions) -> Result<Self, PoolError> {
         Self::create(options)
+    }
+
+    /// Creates a pool in which the first `workers` lcore threads each keep a stack of the buffers that overflow their
+    /// cache, and so reuse the warmest ones after a backlog. No other thread can allocate those, so `options` must
+    /// include [`STASH`](Self::STASH) buffers for each.
+    pub fn with_stashes(eal: &Eal, options: &PoolOptions, workers: u32) -> Result<Self, PoolError> {
+        static OPERATIONS: LazyLock<i32> = LazyLock::new(|| {
+            // SAFETY: the function has no preconditions.
+            unsafe { dpdk_sys::sluice_stash_register() }
+        });
+        let pool = Self::new(eal, options)?;
+        let add = |operations| {
+            // SAFETY: no other thread has the new pool, and `operations` is the index that DPDK has returned.
+            Errno::check(unsafe { dpdk_sys::sluice_stash_add(pool.as_raw(), operations, workers) })
+        };
+        // DPDK's table of pool operations has 16 entries, which its own drivers nearly fill.
+        if workers > 0
+            && let Err(errno) = Errno::check(*OPERATIONS).and_then(add)
+        {
+            let text = format!(
+                "pool {} has no stashes ({errno}), and is slower after a backlog: remove unused \
+                 librte-mempool-* packages",
+                options.name
+            );
+            log::note(LogLevel::Warning, &text);
+        }
+        Ok(pool)
     }
 
     /// Creates a pool without an `Eal` token, for callers that already have a pool and so know that the EAL is running.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use rte_rs::SuperFrames;
+use rte_rs::{Mempool, SuperFrames};
 
 use super::{Plan, PlannedDevice, PlannedInterface, PlannedWorker};
 use crate::amount::ByteSize;
@@ -21,6 +21,8 @@ pub struct PlannedPool {
     pub spare: u32,
     /// Number of extra buffers for longer hand-over rings.
     pub hand_over: u32,
+    /// Number of workers with a [stash](Mempool::with_stashes) of extra buffers: all or none.
+    pub stashes: u32,
     /// Size of each worker's cache, in buffers.
     pub cache: u32,
     /// Frame capacity of each buffer in bytes, excluding headroom.
@@ -30,6 +32,12 @@ pub struct PlannedPool {
 }
 
 impl PlannedPool {
+    /// Number of buffers, with all extra ones.
+    pub fn capacity(&self) -> u32 {
+        let extra = [self.spare, self.hand_over, self.stashes * Mempool::STASH];
+        extra.into_iter().fold(self.buffers, u32::saturating_add)
+    }
+
     /// The largest MTU that a buffer holds.
     pub(super) fn mtu_max(&self) -> u16 {
         u16::try_from(u64::from(self.data_room).saturating_sub(FRAME_OVERHEAD)).unwrap_or_default()
@@ -199,6 +207,7 @@ pub(super) fn pools(
                 buffers: u32::try_from(buffers).unwrap_or(u32::MAX),
                 spare: 0,
                 hand_over: 0,
+                stashes: 0,
                 cache: CACHE,
                 data_room: u16::try_from(room).unwrap_or(u16::MAX),
                 size: ByteSize(pages.pool_size(buffers, room) + super_frames),
@@ -326,7 +335,7 @@ fn leftover(
 }
 
 /// Adds buffers for the NICs' control queues if enough memory is left. At most half of the remainder goes to buffers
-/// for later interfaces, then to longer hand-over rings, then to more buffers for super-frames.
+/// for later interfaces, then to longer hand-over rings, then to more buffers for super-frames, then to stashes.
 fn add_spare(
     demand: &Demand<'_>,
     host: &HostMemory,
@@ -368,10 +377,17 @@ fn add_spare(
     let large = SuperFrames::for_workers(u32::try_from(workers).unwrap_or_default());
     let with_tso = pools.iter().filter(|pool| has_tso(demand.interfaces, pool.numa)).count() as u64;
     let growth = large.bytes() - SuperFrames::MIN.bytes();
-    if bytes + growth * pools.len() as u64 <= limit {
+    let mut room = limit.saturating_sub(bytes);
+    if let Some(rest) = room.checked_sub(growth * pools.len() as u64) {
         memory.super_frames = large;
         bytes += growth * with_tso;
+        room = rest;
     }
+
+    let of_stashes =
+        cost(spare + hand_over + workers * u64::from(Mempool::STASH)) - cost(spare + hand_over);
+    let has_stashes = pages == Pages::Hugepages && of_stashes <= room;
+    bytes += if has_stashes { of_stashes } else { 0 };
     if demand.asked == Memory::Auto {
         let heap = if pages == Pages::Ordinary { SPARE_HEAP.0 } else { 0 };
         memory.spare = ByteSize::mib(ByteSize(bytes + heap).to_mib_ceil().next_multiple_of(2));
@@ -379,6 +395,7 @@ fn add_spare(
     for pool in pools {
         pool.spare = u32::try_from(spare).unwrap_or_default();
         pool.hand_over = u32::try_from(hand_over).unwrap_or_default();
+        pool.stashes = if has_stashes { u32::try_from(workers).unwrap_or_default() } else { 0 };
     }
 }
 

@@ -179,6 +179,7 @@ fn spare_buffers_use_only_leftover_hugepages() {
 
     assert_eq!((poor.memory.pages, poor.memory.spare), (Pages::Hugepages, ByteSize(0)));
     assert_eq!(poor.pools[0].spare, 0);
+    assert_eq!([rich.pools[0].stashes, poor.pools[0].stashes], [1, 0]);
     assert!(!poor.has_buffers_for(&nics));
 }
 

@@ -270,7 +270,7 @@ fn thirty_two_jumbo_interfaces_fit_planned_memory() {
 
     let plan = &started.running.plan;
     assert_eq!(started.running.interfaces.len(), 32);
-    assert_eq!(started.running.pool.capacity(), plan.pools[0].buffers + plan.pools[0].spare);
+    assert_eq!(started.running.pool.capacity(), plan.pools[0].capacity());
     assert!(plan.memory.amount >= plan.memory.need);
     // On a test host without hugepages, the plan must have no busy-polling worker.
     if plan.memory.pages == Pages::Ordinary {

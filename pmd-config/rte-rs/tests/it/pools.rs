@@ -2,7 +2,11 @@
 
 use crate::support::World;
 use arrayvec::ArrayVec;
-use rte_rs::{HEADROOM, Mbuf, data_room_for_mtu, free_bulk};
+use rte_rs::{
+    Eal, EalOptions, HEADROOM, LcoreThread, Mbuf, Mempool, PoolOptions, data_room_for_mtu,
+    free_bulk,
+};
+use std::collections::BTreeSet;
 
 #[test]
 fn mbuf_prepend_append_and_trim_respect_bounds() {
@@ -66,6 +70,32 @@ fn bulk_allocation_from_exhausted_pool_is_all_or_nothing() {
     assert!(burst.is_empty());
     assert!(world.pool.allocate_bulk(&mut burst, 10));
     assert_eq!(burst.len(), 10);
+}
+
+#[test]
+fn worker_reuses_the_buffers_of_a_backlog_and_keeps_no_more_than_its_stash() {
+    let eal = Eal::start(&EalOptions::ordinary(64)).unwrap();
+    let (name, mbufs) = ("test".to_owned(), 2 * Mempool::STASH);
+    let options = PoolOptions { name, mbufs, data_room: 2048, cache: 256, numa_node: None };
+    let pool = Mempool::with_stashes(&eal, &options, 1).unwrap();
+    // Allocates up to `count` buffers, frees them, and returns their addresses.
+    let cycle = |count: usize| -> BTreeSet<usize> {
+        let held: Vec<Mbuf> = std::iter::from_fn(|| pool.allocate()).take(count).collect();
+        held.iter().map(|mbuf| mbuf.bytes().as_ptr().addr()).collect()
+    };
+
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            let _worker = LcoreThread::register(&eal).unwrap();
+            let used: BTreeSet<usize> = (0..10).flat_map(|_| cycle(1000)).collect();
+            assert!(used.len() < 1500, "{}", used.len());
+            assert_eq!(cycle(usize::MAX).len(), mbufs as usize);
+        });
+    });
+
+    assert_eq!(pool.available(), mbufs);
+    let cached = u32::from(options.cache) * 3 / 2;
+    assert!(cycle(usize::MAX).len() >= (mbufs - Mempool::STASH - cached) as usize);
 }
 
 #[test]

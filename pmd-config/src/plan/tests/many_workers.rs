@@ -149,7 +149,8 @@ fn spare_buffers_fit_the_hugepages_of_their_own_node() {
             fake.hugepages(1, 2048, pages, pages);
             let plan = planned(&fake, &format!("memory = '{memory}'\n{nics}"));
             let pool = plan.pools[1];
-            let extra = u64::from(pool.spare + pool.hand_over) * (u64::from(pool.data_room) + 384);
+            let extra =
+                u64::from(pool.capacity() - pool.buffers) * (u64::from(pool.data_room) + 384);
             assert!(pool.size.0 + extra <= pages << 21, "{memory}, {pages} pages");
             assert!(u64::from(hugepages_by_node(&plan)[1]) <= 2 * pages, "{memory}, {pages} pages");
         }
