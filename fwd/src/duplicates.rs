@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bridge_model::types::Fid;
 
-use crate::mac::prefetch;
+use crate::isa::prefetch_to_write;
 
 /// A frame is remembered for the rest of its period and for the next one.
 const PERIODS_PER_SECOND: u64 = 10;
@@ -100,10 +100,11 @@ impl Default for DuplicateFilter {
 }
 
 impl DuplicateFilter {
+    /// Fetches a frame's slot for writing. After a read, the locked write would still wait for the line's last writer.
     #[inline]
     pub(crate) fn prefetch(&self, arrival: Arrival) {
         if let Some(slot) = self.0.get(arrival.slot()) {
-            prefetch(slot);
+            prefetch_to_write(slot);
         }
     }
 

@@ -30,16 +30,16 @@ pub(crate) fn prefetch_header_room(frame: &[u8]) {
     let _ = frame;
 }
 
-/// Like [`prefetch_header_room`], for a frame that has just grown by a tag, and so may begin in another cache line.
+/// Like [`prefetch_header_room`], for the first cache line of any value, such as a frame that has just grown by a tag.
 #[inline]
-pub(crate) fn prefetch_to_write(head: &[u8]) {
+pub(crate) fn prefetch_to_write<T: ?Sized>(value: &T) {
     #[cfg(all(target_arch = "x86_64", not(loom), not(miri)))]
     // SAFETY: as in `prefetch_header_room`.
     unsafe {
-        std::arch::asm!("prefetchw [{}]", in(reg) head.as_ptr(), options(nostack, preserves_flags, readonly));
+        std::arch::asm!("prefetchw [{}]", in(reg) std::ptr::from_ref(value).cast::<u8>(), options(nostack, preserves_flags, readonly));
     }
     #[cfg(not(all(target_arch = "x86_64", not(loom), not(miri))))]
-    let _ = head;
+    let _ = value;
 }
 
 /// Memory that is still to be prefetched. It borrows nothing, since its addresses are never dereferenced.
