@@ -1,0 +1,133 @@
+"""`./scripts/bench workers`: the daemon on the main job with one worker and with several, in turns.
+
+`net_pcap` replays the traffic, so no core is needed for a generator. docs/develop/benchmarks.md has the method.
+"""
+
+import argparse
+import contextlib
+import os
+import signal
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from . import replay, usage
+from .control import Control
+from .netns import LabError, wait_until
+
+DEVICE = Path(__file__).resolve().parents[2] / "perf/devices/sluice"
+# A turn is much shorter than the lease, and than the machine's changes of speed.
+TURN_SECONDS, TURNS = 0.2, 5
+START_SECONDS = 90
+# The share of frames that may be dropped or flooded: the replayed LACPDUs and ARP replies exceed their rate limits.
+STRAY_MAX = 0.001
+
+
+class Turn(NamedTuple):
+    rate: float
+    """Million frames a second."""
+    net_rate: float
+    """The same, counting only the time in which the workers had their CPUs."""
+    is_clean: bool
+
+
+class Cluster:
+    """An MLAG's two gateways and their witness, as one process group."""
+
+    def __init__(self, folder: Path, cpus: Sequence[int], helper_cpu: int) -> None:
+        replay.write(folder, len(cpus))
+        settings = {"FOLDER": folder, "CPU": ",".join(map(str, cpus)), "HELPER_CPU": helper_cpu, "ETHDEV": "net_pcap",
+                    "WORK": "gateway", "REDUNDANT": "yes", "PASSES": 1, "UNDERLAY": "ipv4", "UNDERLAY_MTU": 1550,
+                    "FIRST_VID": replay.FIRST_VID, "VLANS": replay.VLANS, "PEERS": replay.PEERS, "PEERS_PER_VNI": replay.PEERS}
+        self._workers, self._log, self._control = len(cpus), folder / "device.log", Control(str(folder / "control.sock"))
+        with self._log.open("w") as log:
+            self._script = subprocess.Popen([DEVICE, "run"], stdin=subprocess.PIPE, stdout=log, stderr=log, process_group=0,
+                                            env=os.environ | {name: str(value) for name, value in settings.items()})
+
+    def close(self) -> None:
+        self._control.close()
+        self.signal(signal.SIGCONT)
+        self._script.terminate()
+        self._script.communicate()
+
+    def signal(self, number: int) -> None:
+        if self._script.poll() is None:
+            os.killpg(self._script.pid, number)
+
+    def failure(self, what: str) -> LabError:
+        return LabError(f"the gateway with {self._workers} worker(s) {what}; repeat on an idle machine. Its log ends:\n"
+                        + "\n".join(self._log.read_text().splitlines()[-15:]))
+
+    def forwards(self) -> bool:
+        if self._script.poll() is not None:
+            raise self.failure("has ended")
+        with contextlib.suppress(LabError):
+            return self.turn().is_clean
+        return False
+
+    def turn(self) -> Turn:
+        before, began = self._control.get("accounting")["total"], time.monotonic()
+        # The script starts the measured gateway first.
+        daemon = int(Path(f"/proc/{self._script.pid}/task/{self._script.pid}/children").read_text().split()[0])
+        cpu_ms = usage.measure([[daemon]], TURN_SECONDS)[0].cpu_ms
+        after, seconds = self._control.get("accounting")["total"], time.monotonic() - began
+        sent, dropped, copied = (int(after.get(key, 0)) - int(before.get(key, 0)) for key in ("sent", "dropped", "copied"))
+        share = statistics.mean(cpu_ms[f"sluice-work-{worker}"] for worker in range(self._workers)) / 1000
+        rate = sent / seconds / 1e6
+        return Turn(rate, rate / (share or 1), dropped + copied < STRAY_MAX * sent)
+
+
+@contextlib.contextmanager
+def _started(cpus: Sequence[int], helper_cpu: int) -> Iterator[Cluster]:
+    with tempfile.TemporaryDirectory() as folder, contextlib.closing(Cluster(Path(folder), cpus, helper_cpu)) as cluster:
+        if not wait_until(cluster.forwards, START_SECONDS, 0.2):
+            raise cluster.failure("does not forward every frame")
+        yield cluster
+
+
+def _round(clusters: Sequence[Cluster]) -> list[Turn]:
+    """Returns the medians of each cluster's turns."""
+    turns: dict[Cluster, list[Turn]] = {cluster: [] for cluster in clusters}
+    for cluster in [*clusters] * TURNS:
+        for other in clusters:
+            other.signal(signal.SIGCONT if other is cluster else signal.SIGSTOP)
+        turn = cluster.turn()
+        if not turn.is_clean:
+            raise cluster.failure("has dropped or flooded frames")
+        turns[cluster].append(turn)
+    return [Turn(statistics.median(turn.rate for turn in own), statistics.median(turn.net_rate for turn in own), True)
+            for own in turns.values()]
+
+
+def _row(name: str, pairs: Sequence[tuple[float, float]]) -> str:
+    columns = [*zip(*pairs, strict=True), tuple(many / one for one, many in pairs)]
+    return f"| {name} |" + "".join(f" {statistics.median(each):.2f} ({min(each):.2f} to {max(each):.2f}) |" for each in columns)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(prog="./scripts/bench workers", description=__doc__)
+    parser.add_argument("--workers", type=int, default=2, choices=range(2, 17), metavar="N", help="on the last N CPUs (2)")
+    parser.add_argument("--rounds", type=int, default=5, help="of two seconds each (5)")
+    parser.add_argument("--quick", action="store_true", help="measure the demo's build instead of a release build")
+    options, cpus = parser.parse_args(), sorted(os.sched_getaffinity(0))
+    if options.workers > len(cpus):
+        parser.error(f"--workers {options.workers} needs as many CPUs, and there are {len(cpus)}")
+    if options.rounds < 1:
+        parser.error("--rounds must be at least 1")
+    with _started(cpus[-1:], cpus[0]) as one, _started(cpus[-options.workers:], cpus[0]) as many:
+        rounds = [_round([one, many]) for _ in range(options.rounds)]
+    print(f"| million frames/s | 1 worker | {options.workers} workers | ratio |\n|---|---:|---:|---:|")
+    print(_row("by the clock", [(first.rate, second.rate) for first, second in rounds]))
+    print(_row("by the workers' CPU time", [(first.net_rate, second.net_rate) for first, second in rounds]))
+
+
+if __name__ == "__main__":
+    try:
+        main()
+    except LabError as error:
+        sys.exit(f"error: {error}")
