@@ -60,7 +60,7 @@ impl Punts {
                 }
                 PuntReason::Lldp => self.take_lldp(now, slots, &frame),
                 PuntReason::LoopProbe => {
-                    self.take_loop_probe(now, &self.shared.site(), protection, &frame)
+                    self.take_loop_probe(now, &self.shared.site(), protection, &frame);
                 }
                 // Ignore these: a trunk without a LAG runs no LACP, and frames with the other punt reasons arrive
                 // on a separate ring.

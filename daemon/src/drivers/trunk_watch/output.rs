@@ -30,7 +30,7 @@ impl TrunkWatch {
         for packet in std::mem::take(&mut self.driver.outbox) {
             match packet {
                 Packet::Bpdu { trunk, frame } => {
-                    frames.extend(trunk_frames::unchanged(&site, &trunk, frame))
+                    frames.extend(trunk_frames::unchanged(&site, &trunk, frame));
                 }
                 Packet::Probe { trunk, probe } => {
                     let body = probe.seal(&self.key);
