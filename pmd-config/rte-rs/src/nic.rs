@@ -40,7 +40,7 @@ pub struct NicReport {
     pub needs_autoneg: bool,
     /// Whether a link that is taken down may return only when the NIC is reopened, more than 10 s later.
     pub may_return_late: bool,
-    /// What may keep the carrier, unseen, when the link is taken down.
+    /// The reason, if any, why the carrier may stay up unnoticed when the link is taken down.
     pub kept_link: Option<KeptLink>,
     /// Number of data queue pairs.
     pub queue_pairs: u16,

@@ -20,7 +20,7 @@ use crate::traffic::{self, BROADCAST, FABRIC, Frame, SERVER};
 use crate::tree::Payload;
 use crate::world::World;
 
-/// What the workers have counted on a trunk.
+/// The workers' receive counters of one trunk.
 #[derive(Debug)]
 struct Counts {
     trunk: Name,

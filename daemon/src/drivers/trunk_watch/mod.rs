@@ -49,7 +49,7 @@ pub struct Rings {
     pub samples: Vec<Consumer<DropSample>>,
 }
 
-/// What the workers have punted, as far as the control thread needs it.
+/// The control frames and drop samples that wait for the control thread.
 #[derive(Debug, Default)]
 pub struct Punted {
     pub frames: Vec<PuntFrame>,

@@ -2,7 +2,8 @@
 
 use std::fmt;
 
-/// What may keep the carrier. mlx5 only sets the kernel's interface down, and reads the link from that interface too.
+/// The reason why a NIC may keep its carrier. mlx5 only sets the kernel's interface down,
+/// and reads the link from that interface too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeptLink {
     ByFirmware,
