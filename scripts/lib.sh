@@ -77,14 +77,17 @@ need_packages() {
     apt_install "${missing[@]}"
 }
 
-apt_install() {
+apt_install() (
+    # Two scripts at once take turns, since apt would fail the second.
+    exec 9<"$SLUICE_ROOT/scripts/lib.sh"
+    flock 9
     export DEBIAN_FRONTEND=noninteractive
     apt-get update -qq >&2
     # Some hundred lines, which matter only when it fails.
     local said
     said=$(without_services apt-get install -y -qq --no-install-recommends "$@" 2>&1) ||
         die "apt-get install has failed:"$'\n'"$(tail -n 30 <<<"$said")"
-}
+)
 
 # Runs a command that installs packages; what they bring for the system to run is not started.
 without_services() (
