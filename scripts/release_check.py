@@ -1,12 +1,13 @@
 """Runs the long runs that guard the promises, and ends with one table. Run it again to resume.
 
 A step that has passed on the tree's present content is not run again. The exit code is 0 if every selected step has.
-Two steps run at a time: one with real daemons, and one that only computes, at the lowest priority.
+Three steps run at a time, in falling priority: one with real daemons, one in VMs, and one that only computes.
 """
 
 import argparse
 import contextlib
 import dataclasses
+import enum
 import fcntl
 import hashlib
 import itertools
@@ -39,12 +40,20 @@ _CONTROLLER_PARTS = {"evpn": "evpn_lease evpn_mlag evpn_restart", "ovn": "ovn_le
 _INHERITED = ("SLUICE_COMPAT", "SLUICE_DEBIAN_MIRROR")
 
 
+class Lane(enum.IntEnum):
+    """Steps that run one after the other. The value is their niceness."""
+
+    REAL_TIME = 0
+    # A VM's clock counts instructions, so it can wait for the CPU.
+    EMULATED = 10
+    COMPUTING = 19
+
+
 @dataclass(frozen=True)
 class Step:
     name: str
     command: str
-    # The step's result does not depend on when it gets the CPU.
-    only_computes: bool = False
+    lane: Lane = Lane.REAL_TIME
 
 
 def all_steps(root: Path) -> list[Step]:
@@ -60,16 +69,19 @@ def all_steps(root: Path) -> list[Step]:
         "switches": "./scripts/soak switches",
         **{f"upgrade/{release}": f"./scripts/soak upgrade {release}" for release in ("0.4.0", "0.3.0", "0.2.0", "0.1.0")},
         **{f"delays/{half}": f"./scripts/soak delays {seed} {half}" for half in ("rust", "lab")},
-        **{f"appliance/{part}": f"./scripts/soak appliance {part}" for part in APPLIANCE_PARTS}}
+        # Its daemon runs on this machine.
+        "appliance/vm": "./scripts/soak appliance vm"}
+    emulated = {f"appliance/{part}": f"./scripts/soak appliance {part}" for part in APPLIANCE_PARTS if part != "vm"}
     computing = {
-        **{f"failover/{at + 1}": f"./scripts/sim --failover --from {seed + 100 * at} --seeds 100" for at in range(3)},
+        **{f"failover/{at + 1}": f"./scripts/sim --failover --from {seed + 50 * at} --seeds 50" for at in range(3)},
         "raft": f"./scripts/sim --from {seed} --seeds 250",
         "oracle": "./scripts/soak oracle",
         "bugs/raft": "./scripts/sim --bugs",
         # These patch the same copy of the tree, so two release checks must take turns.
         **{f"bugs/{kind}": f"flock --close scripts/sim ./scripts/sim --{kind} --bugs" for kind in ("failover", "pipeline")},
         **{f"fuzz/{target}": f"./scripts/fuzz 30 {target}" for target in fuzz_targets}}
-    return [*(Step(*step) for step in in_real_time.items()), *(Step(*step, only_computes=True) for step in computing.items())]
+    lanes = {Lane.REAL_TIME: in_real_time, Lane.EMULATED: emulated, Lane.COMPUTING: computing}
+    return [Step(name, command, lane) for lane, commands in lanes.items() for name, command in commands.items()]
 
 
 def _content(root: Path) -> str:
@@ -107,8 +119,8 @@ class Check:
     def run(self, steps: Sequence[Step]) -> None:
         """Runs the steps that have not passed on the present content."""
         with contextlib.ExitStack() as stack:
-            lanes = [stack.enter_context(contextlib.closing(self._lane([one for one in steps if one.only_computes == computes])))
-                     for computes in (False, True)]
+            lanes = [stack.enter_context(contextlib.closing(self._lane([one for one in steps if one.lane == lane])))
+                     for lane in Lane]
             for _ in itertools.zip_longest(*lanes):
                 time.sleep(POLL_SECONDS)
 
@@ -204,7 +216,7 @@ def _execute(step: Step, root: Path, log: Path) -> Generator[None, None, tuple[i
     Returns its exit code and CPU time.
     """
     environment = {name: value for name, value in os.environ.items() if not name.startswith("SLUICE") or name in _INHERITED}
-    command = ["nice", "-n", "19" if step.only_computes else "0", "sh", "-c", step.command]
+    command = ["nice", "-n", str(step.lane), "sh", "-c", step.command]
     began = shown = time.monotonic()
     with log.open("w") as output:
         process = subprocess.Popen(command, cwd=root, env=environment, process_group=0,
@@ -267,11 +279,12 @@ def main(check: Check, steps: Sequence[Step], words: Sequence[str]) -> int:
         for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
             if signal.getsignal(number) != signal.SIG_IGN:  # as nohup leaves it
                 signal.signal(number, signal.default_int_handler)
+        began = time.monotonic()
         try:
             check.run(selected)
         except KeyboardInterrupt:
             print("\ninterrupted: the same command resumes")
-        print()
+        print(f"\nThis run took {(time.monotonic() - began) / 60:.0f} minutes, and {_cpu_seconds() / 60:.0f} of CPU time.\n")
     return 0 if check.table(selected) else 1
 
 

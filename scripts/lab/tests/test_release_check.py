@@ -128,8 +128,10 @@ class ReleaseCheckTest(unittest.TestCase):
         steps = [("a", 'test "$SLUICE_COMPAT" -a -z "$SLUICE_LAB_KINDS"')]
         self.check(steps, ["a"], "1 passed, 0 failed", SLUICE_COMPAT="check.py", SLUICE_LAB_KINDS="kill")
 
-    def test_a_step_that_only_computes_runs_beside_the_others_at_the_lowest_priority(self):
-        steps = [("a", "until test -e target/done; do sleep 0.05; done"), ("b", 'touch target/done; test "$(nice)" = 19', True)]
+    def test_the_lanes_run_side_by_side_each_at_its_priority(self):
+        meet = "until test -e target/0 -a -e target/10 -a -e target/19; do sleep 0.05; done"
+        steps = [(lane.name, f'touch target/{lane}; {meet}; test "$(nice)" = {min(os.nice(0) + lane, 19)}', lane.value)
+                 for lane in release_check.Lane]
         self.assertEqual(self.start(steps).wait(PATIENCE), 0)
 
     def test_seeds_follow_the_content_of_the_tree(self):
