@@ -196,7 +196,7 @@ impl Session {
         drain: Drain,
         actions: &mut Vec<Action>,
     ) {
-        let hold = self.timing.pseudowire_hold();
+        let hold = self.hold_time();
         self.far.take_if(|far| now >= far.echo.time + hold);
         let active = readings.active.get(&self.plan.trunk);
         self.watch_port(now, active);
@@ -306,7 +306,7 @@ impl Session {
 
     fn enter(&mut self, now: Duration, state: State, actions: &mut Vec<Action>) {
         let before = std::mem::replace(&mut self.state, state);
-        let until = self.far.as_ref().map(|far| far.echo.time + self.timing.pseudowire_hold());
+        let until = self.far.as_ref().map(|far| far.echo.time + self.hold_time());
         let from = |least| until.filter(|_| state >= least).unwrap_or_default();
         let gate = Gate { bpdus: from(State::Listening), data: from(State::Forwarding) };
         if std::mem::replace(&mut self.gate, gate) != gate {
@@ -377,6 +377,11 @@ impl Session {
     fn interconnected(&self) -> VlanSet {
         let far = self.far.as_ref().filter(|_| self.is_joined);
         far.map(|far| far.active.intersection(&self.active())).unwrap_or_default()
+    }
+
+    /// However slow the site's timers are, a one-way underlay must close the gates before the tree opens a port.
+    fn hold_time(&self) -> Duration {
+        self.timing.pseudowire_hold().min(self.tree.patience())
     }
 
     /// The time within which a claim arrives, if claims pass.

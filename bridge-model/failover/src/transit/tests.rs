@@ -180,6 +180,17 @@ fn one_way_underlay_cuts_both_ends_and_bounces_only_a_blocked_port() {
 }
 
 #[test]
+fn one_way_underlay_cuts_before_a_port_ages_out_however_long_the_lease() {
+    let mut pair = Pair::joined(BLOCKED);
+    let slow = format!("{SITE}failover: {{heartbeatInterval: 500ms, multiplier: 10}}");
+    for (host, machine) in ["a", "b"].into_iter().zip(&mut pair.machines) {
+        configure(&slow, host, Link::Up, pair.now, machine);
+    }
+    assert_eq!(pair.run(1, [DESIGNATED, BLOCKED]), "data");
+    assert_eq!(pair.run(5, [&[Bpdus, Data], BLOCKED]), "nothing");
+}
+
+#[test]
 fn bounced_port_gets_announcements_once_it_delivers_data() {
     let mut pair = Pair::joined(BLOCKED);
     pair.set_link(WEST, Link::Down);

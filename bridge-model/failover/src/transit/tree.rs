@@ -37,7 +37,7 @@ pub(super) struct Tree {
 
 #[derive(Debug, Default)]
 struct Instance {
-    /// The near port was the last to claim the designated role. A cut does not change that.
+    /// The near port has claimed the designated role, and has been sent no better BPDU since. A cut does not change that.
     is_near_designated: bool,
     /// By side: the last BPDU that claimed the designated role.
     designated: [Option<Duration>; 2],
@@ -94,15 +94,19 @@ impl Tree {
         }
         self.forward_delay = (bpdu.version == Version::Stp).then_some(vector.forward_delay);
         if vector.is_designated() {
+            // A far port that no longer hears the near one claims the role too, perhaps before the patience is over.
+            let is_inferior =
+                self.near.vector(*tree).is_some_and(|near| near.is_superior_to(&vector));
+            if side == Side::Near || !is_inferior {
+                self.instances.entry(*tree).or_default().is_near_designated = side == Side::Near;
+            }
             self.speaker = side;
             self.record_designated(now, side, *tree);
         }
     }
 
     fn record_designated(&mut self, now: Duration, side: Side, tree: TreeId) {
-        let Instance { is_near_designated, designated, contested_since } =
-            self.instances.entry(tree).or_default();
-        *is_near_designated = side == Side::Near;
+        let Instance { designated, contested_since, .. } = self.instances.entry(tree).or_default();
         designated[side as usize] = Some(now);
         let both_at =
             designated[0].min(designated[1]).filter(|at| now < *at + self.hello_time * 3 / 2);
@@ -154,7 +158,7 @@ impl Tree {
     }
 
     /// The longest tolerated gap between BPDUs. A switch waits three hello times or, in 802.1D, at least 6 s.
-    fn patience(&self) -> Duration {
+    pub(super) fn patience(&self) -> Duration {
         let floor = self.forward_delay.map_or(Duration::ZERO, |_| 4 * SECOND);
         (self.hello_time * 5 / 2).max(floor)
     }
@@ -163,7 +167,18 @@ impl Tree {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::switch_port::tests::Frame;
+    use crate::switch_port::tests::{DISCARDING, FORWARDING, Frame};
+
+    #[test]
+    fn port_is_deaf_although_the_far_one_has_aged_its_bpdu_out_first() {
+        let mut tree = Tree::new();
+        tree.record_near(Duration::ZERO, &Frame::rapid(1, FORWARDING).message());
+        let (proposal, now) = (Frame::rapid(2, DISCARDING).message(), tree.patience());
+        tree.far.record(now, &proposal);
+        tree.record_delivery(now, &proposal);
+
+        assert!(tree.is_deaf(now));
+    }
 
     #[test]
     fn port_that_has_yielded_the_designated_role_is_not_deaf_after_a_cut() {

@@ -1,6 +1,6 @@
 //! Draws the trees and the faults of a run.
 
-use super::protocol::{FORWARD_DELAY, Guard, Habits, Version};
+use super::protocol::{FORWARD_DELAY, Guard, HELLO, Habits, Version};
 use super::{DIRECT, Setup};
 use crate::faults::{Class, Expectation, Fault, Kind, Plan};
 use crate::gaps::Bound;
@@ -33,6 +33,7 @@ pub(crate) fn write_faults(plan: &mut Plan, seed: u64, random: &mut Random) {
         alternate_agrees: is_mstp || is_guarded || vendor.below(2) == 0,
         guard: is_guarded
             .then(|| vendor.pick(&[Guard::BridgeAssurance, Guard::Loop, Guard::SilentLoop])),
+        ages_early: if version == Version::Rapid { vendor.below(HELLO / 2) } else { 0 },
     };
     plan.tree = Some(Setup {
         version,

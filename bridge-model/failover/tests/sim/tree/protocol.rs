@@ -52,6 +52,8 @@ pub(crate) struct Habits {
     /// An alternate port sends agreements, as the standard asks. Open vSwitch's does not.
     pub(crate) alternate_agrees: bool,
     pub(crate) guard: Option<Guard>,
+    /// By how much a BPDU ages out early. The standard's timers tick only twice in a hello time.
+    pub(crate) ages_early: u64,
 }
 
 /// A priority vector. The lowest is the best.
@@ -231,7 +233,8 @@ impl Instance {
         (port.received_at, port.is_guarded) = (now, false);
         match (bpdu.role, port.role) {
             (Role::Designated, _) if bpdu.vector < offer => {
-                port.heard = Some((bpdu.vector, now + self.version.max_age()));
+                port.heard =
+                    Some((bpdu.vector, now + self.version.max_age() - self.habits.ages_early));
                 port.must_answer =
                     is_rapid && (bpdu.state != State::Forwarding || port.role == Role::Designated);
             }
