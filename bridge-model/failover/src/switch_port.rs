@@ -76,6 +76,10 @@ impl TreePort {
     }
 
     fn record(&mut self, now: Duration, version: Version, vector: TreeVector) {
+        if vector.flags.closed & !self.vector.flags.closed != 0 {
+            // Earlier data may have been that of the MST instance which has closed now.
+            self.closed = None;
+        }
         (self.vector, self.heard_at) = (vector, now);
         if vector.flags.designated == 0 {
             return self.give_way(now);
@@ -147,6 +151,11 @@ pub(crate) struct SwitchPort {
     trees: BTreeMap<TreeId, TreePort>,
     /// The [closed](Self::closed) VLANs at the last [`Self::take_opened`].
     were_closed: VlanSet,
+    /// When the last BPDU of any tree ages out, and when one last came after that.
+    expires: Duration,
+    resumed_at: Duration,
+    /// A tree forwards after such a silence. The port that had opened in its place closes without a topology change.
+    has_returned: bool,
 }
 
 impl SwitchPort {
@@ -170,6 +179,12 @@ impl SwitchPort {
             self.trees.retain(|_, port| port.sender.is_same_switch(sender));
         }
         let port = self.trees.entry(tree).or_insert_with(|| TreePort::new(now, sender, vector));
+        if now > std::mem::replace(&mut self.expires, now + port.lifetime()) {
+            self.resumed_at = now;
+        }
+        let forwards =
+            bpdu.version != Version::Stp && vector.flags.designated & !vector.flags.closed != 0;
+        self.has_returned |= forwards && port.heard_at < self.resumed_at;
         port.record(now, bpdu.version, vector);
     }
 
@@ -195,10 +210,11 @@ impl SwitchPort {
         }
     }
 
-    /// Whether a VLAN has ceased to be closed since the last call.
+    /// Whether a VLAN has ceased to be closed, or a silent cable has returned, since the last call.
     pub(crate) fn take_opened(&mut self, now: Duration) -> bool {
         let closed = self.closed(now);
-        !std::mem::replace(&mut self.were_closed, closed).difference(&self.were_closed).is_empty()
+        let opened = std::mem::replace(&mut self.were_closed, closed).difference(&self.were_closed);
+        std::mem::take(&mut self.has_returned) || !opened.is_empty()
     }
 
     pub(crate) fn runs_pvst(&self) -> bool {

@@ -144,6 +144,29 @@ fn state_of_a_vlan_is_that_of_its_tree_on_this_switch() {
     }
 }
 
+#[test]
+fn data_of_an_mst_instance_does_not_count_once_that_has_closed_too() {
+    let mut bench = Bench::default();
+    bench.run(3, &[Sends(Frame::mst(1, [DISCARDING, FORWARDING])), Data]);
+    assert_eq!(bench.run(1, &[Sends(Frame::mst(1, [DISCARDING, DISCARDING]))]), "closed");
+}
+
+#[test]
+fn each_forwarding_tree_opens_once_when_a_silent_cable_returns() {
+    let mut bench = Bench::default();
+    let mut opens = |silence, seconds, vid| {
+        bench.run(silence, &[]);
+        bench.run(seconds, &[Sends(Frame::rapid(1, FORWARDING).pvst(vid))]);
+        bench.port.take_opened(bench.now)
+    };
+    assert_eq!(
+        [opens(0, 1, 10), opens(0, 9, 20), opens(0, 1, 10)],
+        [false; 3],
+        "one tree was silent"
+    );
+    assert_eq!([opens(9, 1, 10), opens(0, 1, 20), opens(0, 1, 10)], [true, true, false]);
+}
+
 fn blocked_classic_port() -> Bench {
     let mut bench = Bench::default();
     assert_eq!(bench.run(1, &[Sends(Frame::classic(2)), Data]), "open");
