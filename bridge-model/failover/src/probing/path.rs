@@ -376,9 +376,10 @@ impl Session {
             has_lost_bpdus: intake.has_lost_bpdus,
         };
         if self.hearings() == [Hearing::Yes; 2] {
-            // The peer's last signal, and its word on this end's, are each some rounds old.
+            // The peer's last signal, and its word on this end's, are each some rounds old. A round without a report
+            // counts no miss, and adds one more.
             self.passed_at =
-                Some(now.saturating_sub(self.report.signal.round(timing) * (DOUBTFUL + 1)));
+                Some(now.saturating_sub(self.report.signal.round(timing) * (DOUBTFUL + 2)));
         }
     }
 

@@ -46,6 +46,8 @@ const RARE: &[(Class, u64)] = &[
     (Class::Links, 13),
     (Class::PortAmidChanges, 4),
     (Class::Storm, 10),
+    (Class::Degraded, 893_736),
+    (Class::Port, 893_669),
 ];
 
 fn check(class: Class) {
