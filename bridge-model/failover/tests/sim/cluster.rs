@@ -18,7 +18,7 @@ pub(crate) const ORIGINAL: usize = 0;
 pub(crate) struct Cluster {
     pub(crate) state: Arc<Replicated>,
     index: u64,
-    voters: BTreeSet<NodeId>,
+    pub(crate) voters: BTreeSet<NodeId>,
     leader: Option<NodeId>,
     election_ends: u64,
 }

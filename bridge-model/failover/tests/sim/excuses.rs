@@ -1,8 +1,8 @@
 //! Everything that the checks of gaps and status let pass, each with its reason.
 
 use crate::cluster::ORIGINAL;
-use crate::faults::{Class, Expectation, Kind, OF_A_PORT, SILENT};
-use crate::site::{Arbitration, Layout};
+use crate::faults::{Class, Expectation, Fault, Kind, OF_A_PORT, SILENT};
+use crate::site::{Arbitration, Layout, VOTERS};
 use crate::world::World;
 
 type Excuse = Option<&'static str>;
@@ -14,18 +14,27 @@ fn first<const N: usize>(excuses: [(bool, &'static str); N]) -> Excuse {
 impl World {
     /// Whether the rules let a gateway begin to forward: it has a majority, or every sibling can consent or is absent.
     fn may_take_over(&self, host: usize) -> bool {
-        let has_majority = self.plan.arbitration == Arbitration::Majority
+        let has_majority = self.clusters[ORIGINAL].voters.len() >= VOTERS
             && self.cluster_of(host) == Some(ORIGINAL)
             && self.has_quorum(host);
         let consents = |other: usize| {
             if self.is_running(other) && !self.has(other, &[Kind::Pause]) {
                 self.are_in_contact(host, other) && self.share_key(host, other)
             } else {
-                self.has(other, &[Kind::Stop]) || self.plan.arbitration == Arbitration::Silence
+                self.has_seen_stop(host, other) || self.plan.arbitration == Arbitration::Silence
             }
         };
         let mut siblings = self.plan.layout.gateways().filter(|other| *other != host);
         has_majority || self.plan.expectation == Expectation::Survivor && siblings.all(consents)
+    }
+
+    /// A host forgets the orderly stop of a sibling when it restarts itself.
+    fn has_seen_stop(&self, host: usize, other: usize) -> bool {
+        let is_seen = |one: &Fault| {
+            (one.kind, one.host) == (Kind::Stop, other)
+                && (self.hosts[host].started..=self.now).contains(&one.begin)
+        };
+        self.has(other, &[Kind::Stop]) && self.plan.faults.iter().any(is_seen)
     }
 
     /// Why nobody can be expected to end an outage of this VLAN now.
@@ -99,9 +108,10 @@ impl World {
         let has_failed = |one| {
             self.forwards(one, vlan) && !self.has_underlay(one) && self.failure(one, true).is_some()
         };
+        let could_replace = |one| self.has_path(one, vlan) && !self.is_drained(one);
         (
-            !gateways().any(|one| self.has_path(one, vlan)) && gateways().any(has_failed),
-            "the last gateway still serves its own VMs, and is FAILED for its tunnels",
+            !gateways().any(could_replace) && gateways().any(has_failed),
+            "the last gateway in service still serves its own VMs, and is FAILED for its tunnels",
         )
     }
 

@@ -67,6 +67,8 @@ pub(crate) struct Host {
     pub(crate) clock: Clock,
     pub(crate) process: Option<Process>,
     run: u64,
+    /// When its process started.
+    pub(crate) started: u64,
     pub(crate) disk: Disk,
     /// Every earlier content of the disk.
     pub(crate) backups: Vec<Disk>,
@@ -112,6 +114,7 @@ impl World {
             clock: Clock::new(&mut random),
             process: None,
             run: 0,
+            started: 0,
             disk: Disk::new(name, Arc::clone(&topology)),
             backups: Vec::new(),
             faults: Vec::new(),
@@ -238,6 +241,7 @@ impl World {
             return;
         }
         self.note(format!("h{host}: starts"));
+        self.hosts[host].started = self.now;
         if self.hosts[host].disk.identity.is_none() {
             self.found(&[host]);
         }
