@@ -95,13 +95,13 @@ class Chaos:
         if len(kept) > _KEPT_SNAPSHOTS:
             shutil.rmtree(kept.pop(1).folder)  # the oldest stays
 
-    def restore_root_port(self, repair):
-        """Makes a repair after which a switch may exchange one working root port for a better one."""
+    def move_root_port(self, change):
+        """Makes a cut or a repair after which a switch may have another root port. Returns what `change` returns."""
         if getattr(self.rack, "protocol", None) is Rstp:
-            if violations := self.rack.violations():
-                raise LabError(violations)
+            if violations := self._frame_violations():
+                raise LabError("\n".join(violations))
             self._strays_before_move = len(self.rack.streams.strays)
-        repair()
+        return change()
 
     def _frame_violations(self):
         """RSTP opens a new root port at once, so the frames under way can arrive once more, also with plain cables."""

@@ -212,7 +212,8 @@ def underlay_switch(chaos):
 
 @fault(1)
 def trunk_switch(chaos):
-    chaos.restore_root_port(_data_switch_off(chaos, "trunk"))
+    switch_on = chaos.move_root_port(lambda: _data_switch_off(chaos, "trunk"))
+    chaos.move_root_port(switch_on)
 
 
 # Ports that keep their carrier.
@@ -312,19 +313,19 @@ def vtep_slip(chaos):
 @fault(3, _TREES)
 def direct_cable(chaos):
     chaos.note("the cable between the switches is cut")
-    plug = chaos.rack.pull((WEST, DIRECT))
+    plug = chaos.move_root_port(lambda: chaos.rack.pull((WEST, DIRECT)))
     chaos.expect_traffic()
     chaos.expect_true_status("redundant", "no-backup")
-    chaos.restore_root_port(plug)
+    chaos.move_root_port(plug)
 
 
 @fault(2, _TREES)
 def one_switch(chaos):
     switch = chaos.draw.choice(SWITCHES)
     chaos.note(f"the {switch} switch is off")
-    switch_on = chaos.rack.switch_off(switch)
+    switch_on = chaos.move_root_port(lambda: chaos.rack.switch_off(switch))
     chaos.expect_traffic_except({way for way in chaos.rack.streams.ways if switch in way.split()})
-    chaos.restore_root_port(switch_on)
+    chaos.move_root_port(switch_on)
 
 
 @fault(2, ("ring",))
