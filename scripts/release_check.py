@@ -2,6 +2,7 @@
 
 A step that has passed on the tree's present content is not run again. The exit code is 0 if every selected step has.
 Three steps run at a time, in falling priority: one with real daemons, one in VMs, and one that only computes.
+Steps on request run with --all, or by name.
 """
 
 import argparse
@@ -36,6 +37,8 @@ _COUNTS = re.compile(r"^(?:test result: \w+\. )?(\d+) passed[,;] (\d+) failed(?:
 # The appliance lab runs the QEMU command of the first page, and the second has the limits of gaps.
 _EXECUTED_PAGES = ("docs/setup/vms.md", "docs/reference/failover-cases.md")
 _CONTROLLER_PARTS = {"evpn": "evpn_lease evpn_mlag evpn_restart", "ovn": "ovn_lease ovn_mlag"}
+# Each guards a single component, and costs a long build or a VM.
+_ON_REQUEST = re.compile(r"fuzz/.*|appliance/(?!install$).*|upgrade/0\.[123]\.0")
 # Sluice's other variables could narrow a step, or point it at another tree's programs.
 _INHERITED = ("SLUICE_COMPAT", "SLUICE_DEBIAN_MIRROR")
 
@@ -54,6 +57,7 @@ class Step:
     name: str
     command: str
     lane: Lane = Lane.REAL_TIME
+    is_on_request: bool = False
 
 
 def all_steps(root: Path) -> list[Step]:
@@ -81,7 +85,8 @@ def all_steps(root: Path) -> list[Step]:
         **{f"bugs/{kind}": f"flock --close scripts/sim ./scripts/sim --{kind} --bugs" for kind in ("failover", "pipeline")},
         **{f"fuzz/{target}": f"./scripts/fuzz 30 {target}" for target in fuzz_targets}}
     lanes = {Lane.REAL_TIME: in_real_time, Lane.EMULATED: emulated, Lane.COMPUTING: computing}
-    return [Step(name, command, lane) for lane, commands in lanes.items() for name, command in commands.items()]
+    return [Step(name, command, lane, bool(_ON_REQUEST.fullmatch(name)))
+            for lane, commands in lanes.items() for name, command in commands.items()]
 
 
 def _content(root: Path) -> str:
@@ -260,7 +265,8 @@ def _minutes(seconds: float) -> str:
 
 def main(check: Check, steps: Sequence[Step], words: Sequence[str]) -> int:
     parser = argparse.ArgumentParser(prog="./scripts/release-check", description=__doc__)
-    parser.add_argument("names", nargs="*", metavar="STEP", help="a step such as fuzz/wire, or a group such as fuzz (all)")
+    parser.add_argument("names", nargs="*", metavar="STEP", help="a step such as fuzz/wire, or a group such as fuzz")
+    parser.add_argument("--all", action="store_true", help="also the steps on request")
     only = parser.add_mutually_exclusive_group()
     only.add_argument("--list", action="store_true", help="show the steps and their commands, and run nothing")
     only.add_argument("--table", action="store_true", help="show the results so far, and run nothing")
@@ -269,12 +275,17 @@ def main(check: Check, steps: Sequence[Step], words: Sequence[str]) -> int:
     def named(name: str) -> list[Step]:
         found = [step for step in steps if name in (step.name, step.name.partition("/")[0])]
         return found or parser.error(f"no such step: {name}; --list shows them")
-    selected = list(dict.fromkeys(step for name in arguments.names for step in named(name))) or steps
+    chosen = list(dict.fromkeys(step for name in arguments.names for step in named(name)))
+    if chosen and arguments.all:
+        parser.error("--all does not go with the name of a step: leave one out")
 
     if arguments.list:
-        for step in selected:
-            print(f"{step.name:20}{step.command}")
+        for step in chosen or steps:
+            print(f"{step.name:20}{step.command}{'  # on request' if step.is_on_request else ''}")
         return 0
+    selected = chosen or [step for step in steps if arguments.all or not step.is_on_request]
+    if not chosen and (left_out := len(steps) - len(selected)):
+        print(f"--all adds the {left_out} steps on request, which --list marks.\n")
     if not arguments.table:
         for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
             if signal.getsignal(number) != signal.SIG_IGN:  # as nohup leaves it

@@ -124,6 +124,12 @@ class ReleaseCheckTest(unittest.TestCase):
         self.check(steps, ["b/2", "a/1", "a/2"], "3 passed, 0 failed", "b/2", "a")
         self.assertEqual(self.start(steps, "c").wait(PATIENCE), 2)
 
+    def test_a_step_on_request_needs_its_name_or_all(self):
+        steps = [("a", _PASS), ("b/1", _PASS, 0, True), ("b/2", _PASS, 0, True)]
+        self.assertIn("--all adds the 2 steps", self.check(steps, ["a"], "1 passed, 0 failed"))
+        self.check(steps, ["b/2"], "1 passed, 0 failed", "b/2")
+        self.check(steps, ["b/1"], "3 passed, 0 failed", "--all")
+
     def test_no_variable_narrows_a_step(self):
         steps = [("a", 'test "$SLUICE_COMPAT" -a -z "$SLUICE_LAB_KINDS"')]
         self.check(steps, ["a"], "1 passed, 0 failed", SLUICE_COMPAT="check.py", SLUICE_LAB_KINDS="kill")
@@ -146,6 +152,12 @@ class ReleaseCheckTest(unittest.TestCase):
         checkout = Path(release_check.__file__).parents[1]
         names = {step.name for step in release_check.all_steps(checkout)}
         self.assertLessEqual({f"fuzz/{path.stem}" for path in checkout.glob("fuzz/targets/*.rs")} | {"appliance/vm"}, names)
+
+    def test_only_fuzzing_the_appliance_and_older_upgrades_are_on_request(self):
+        steps = release_check.all_steps(Path(release_check.__file__).parents[1])
+        self.assertEqual({step.name.partition("/")[0] for step in steps if step.is_on_request}, {"fuzz", "appliance", "upgrade"})
+        newest_upgrade = max((step for step in steps if step.name.startswith("upgrade/")), key=lambda step: step.name)
+        self.assertFalse(newest_upgrade.is_on_request)
 
     def test_the_parts_of_the_delay_run_exist(self):
         soak = Path(release_check.__file__).with_name("soak").read_text()
