@@ -30,7 +30,7 @@ impl Frame {
         Self::new(switch, [2, 2, flags])
     }
 
-    fn mst(switch: u8, [common, instance]: [u8; 2]) -> Self {
+    pub(crate) fn mst(switch: u8, [common, instance]: [u8; 2]) -> Self {
         let mut frame = Self::new(switch, [3, 2, common]);
         frame.body.extend([&[0, 80][..], &[0; 64], &[instance], &[0; 15]].concat());
         frame

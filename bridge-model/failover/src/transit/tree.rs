@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use wire::bpdu::Version;
+use wire::bpdu::{TreeVector, Version};
 
 use crate::switch_port::{Message, SwitchPort, TreeId};
 
@@ -37,7 +37,8 @@ pub(super) struct Tree {
 
 #[derive(Debug, Default)]
 struct Instance {
-    /// The near port has claimed the designated role, and has been sent no better BPDU since. A cut does not change that.
+    /// The near port has claimed the designated role, if only in an MST instance, and has been sent no better BPDU since.
+    /// A cut does not change that.
     is_near_designated: bool,
     /// By side: the last BPDU that claimed the designated role.
     designated: [Option<Duration>; 2],
@@ -93,13 +94,16 @@ impl Tree {
             (self.hello_time, self.hello_time_at) = (vector.hello_time, now);
         }
         self.forward_delay = (bpdu.version == Version::Stp).then_some(vector.forward_delay);
+        // A far port that no longer hears the near one claims the role too, perhaps before the patience is over.
+        // So only a better claim counts, and only in the common tree.
+        let beats = |near: &TreeVector| {
+            near.is_designated() && vector.is_designated() && !near.is_superior_to(&vector)
+        };
+        if side == Side::Near || self.near.vector(*tree).is_some_and(beats) {
+            self.instances.entry(*tree).or_default().is_near_designated =
+                side == Side::Near && vector.flags.designated != 0;
+        }
         if vector.is_designated() {
-            // A far port that no longer hears the near one claims the role too, perhaps before the patience is over.
-            let is_inferior =
-                self.near.vector(*tree).is_some_and(|near| near.is_superior_to(&vector));
-            if side == Side::Near || !is_inferior {
-                self.instances.entry(*tree).or_default().is_near_designated = side == Side::Near;
-            }
             self.speaker = side;
             self.record_designated(now, side, *tree);
         }
@@ -167,7 +171,7 @@ impl Tree {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::switch_port::tests::{DISCARDING, FORWARDING, Frame};
+    use crate::switch_port::tests::{ALTERNATE, DISCARDING, FORWARDING, Frame};
 
     #[test]
     fn port_is_deaf_although_the_far_one_has_aged_its_bpdu_out_first() {
@@ -178,6 +182,18 @@ mod tests {
         tree.record_delivery(now, &proposal);
 
         assert!(tree.is_deaf(now));
+    }
+
+    #[test]
+    fn port_is_deaf_while_it_is_designated_in_an_mst_instance() {
+        for (instance, is_deaf) in [(FORWARDING, true), (ALTERNATE, false)] {
+            let mut tree = Tree::new();
+            tree.record_near(Duration::ZERO, &Frame::mst(2, [FORWARDING; 2]).message());
+            tree.record_near(SECOND, &Frame::mst(2, [ALTERNATE, instance]).message());
+            tree.record_delivery(2 * SECOND, &Frame::mst(1, [FORWARDING; 2]).message());
+
+            assert_eq!(tree.is_deaf(20 * SECOND), is_deaf);
+        }
     }
 
     #[test]
