@@ -38,11 +38,12 @@ impl Segment {
         self.adopted = self.adopted.intersection(&kept);
 
         let is_ready = self.is_usable(context) && !self.has_resigned && !context.is_leaving;
-        // A vacancy is timed while any host is ready. Otherwise one that returns would win VIDs, and begin their wait anew.
+        // A vacancy is timed while any host is ready, also by one that still listens. Otherwise a host that returns would
+        // win VIDs, and begin their wait anew.
         let is_any_ready =
             is_ready || !self.carried_by(context, |one| one == Presence::Ready).is_empty();
-        let adoptable = (is_any_ready && self.is_informed).then(|| self.adoptable(context));
-        let wanted = adoptable.filter(|_| is_ready).unwrap_or_default();
+        let adoptable = is_any_ready.then(|| self.adoptable(context));
+        let wanted = adoptable.filter(|_| is_ready && self.is_informed).unwrap_or_default();
         self.adopted.add(&self.confirmed(context, &wanted));
         if context.facts.has_lease {
             self.relieved.add(&self.offered(context));

@@ -48,6 +48,7 @@ const RARE: &[(Class, u64)] = &[
     (Class::Storm, 10),
     (Class::Degraded, 893_736),
     (Class::Port, 893_669),
+    (Class::Degraded, 447_384),
     (Class::Span, 447_319),
 ];
 
