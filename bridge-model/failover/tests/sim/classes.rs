@@ -50,6 +50,7 @@ const RARE: &[(Class, u64)] = &[
     (Class::Port, 893_669),
     (Class::Degraded, 447_384),
     (Class::Span, 447_319),
+    (Class::Forming, 447_358),
 ];
 
 fn check(class: Class) {

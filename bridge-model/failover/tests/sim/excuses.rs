@@ -1,5 +1,7 @@
 //! Everything that the checks of gaps and status let pass, each with its reason.
 
+use bridge_model::assignment::Generation;
+
 use crate::cluster::ORIGINAL;
 use crate::faults::{Class, Expectation, Fault, Kind, OF_A_PORT, SILENT};
 use crate::site::{Arbitration, Layout, VOTERS};
@@ -46,11 +48,17 @@ impl World {
                 && !self.has(*host, &[Kind::Pause, Kind::Stop])
         };
         let faulty_ports = gateways().filter(|host| self.has(*host, &OF_A_PORT)).count();
+        let assignments = self.clusters[ORIGINAL].state.assignments.as_ref();
+        let is_first = assignments.is_some_and(|it| it.generation() == Generation(1));
         first([
             (!gateways().any(|host| is_able(&host)), "no gateway in service has a path"),
             (
                 !gateways().filter(is_able).any(|host| self.may_take_over(host)),
                 "without a majority or consent, a takeover could make two forwarders",
+            ),
+            (
+                is_first && !gateways().all(|host| self.is_running(host)),
+                "until the second assignment, a silent gateway may be forwarding without a lease",
             ),
             (
                 self.plan.expectation == Expectation::Nothing,
