@@ -154,7 +154,8 @@ pub(crate) struct SwitchPort {
     /// When the last BPDU of any tree ages out, and when one last came after that.
     expires: Duration,
     resumed_at: Duration,
-    /// A tree forwards after such a silence. The port that had opened in its place closes without a topology change.
+    /// A tree may forward after such a silence. The port that had opened in its place closes without a flush: RSTP
+    /// signals no topology change, and 802.1D only shortens the ageing.
     has_returned: bool,
 }
 
@@ -182,9 +183,8 @@ impl SwitchPort {
         if now > std::mem::replace(&mut self.expires, now + port.lifetime()) {
             self.resumed_at = now;
         }
-        let forwards =
-            bpdu.version != Version::Stp && vector.flags.designated & !vector.flags.closed != 0;
-        self.has_returned |= forwards && port.heard_at < self.resumed_at;
+        let may_forward = vector.flags.designated & !vector.flags.closed != 0;
+        self.has_returned |= may_forward && port.heard_at < self.resumed_at;
         port.record(now, bpdu.version, vector);
     }
 

@@ -51,6 +51,7 @@ const RARE: &[(Class, u64)] = &[
     (Class::Degraded, 447_384),
     (Class::Span, 447_319),
     (Class::Forming, 447_358),
+    (Class::Ring, 447_439),
 ];
 
 fn check(class: Class) {
