@@ -1,6 +1,7 @@
 """Runs the long runs that guard the promises, and ends with one table. Run it again to resume.
 
-A step that has passed on the tree's present content is not run again. The exit code is 0 if every selected step has.
+It needs root and the whole git history. A step that has passed on the tree's present content is not run again.
+The exit code is 0 if every selected step has passed.
 Three steps run at a time, in falling priority: one with real daemons, one in VMs, and one that only computes.
 Steps on request run with --all, or by name.
 """
