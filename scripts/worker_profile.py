@@ -32,6 +32,7 @@ STAGES = {
 # The end of each run counts. Before it, the worker idles and learns.
 SECONDS = 0.8
 CPU = 1
+RECORD = ("perf", "record", "--quiet", "--no-buildid", "--event=cpu-clock")
 _SAMPLE = re.compile(r"^\s*(\d+)\s+([\d.]+):\s+[0-9a-f]+ (\S+) \((.*)\)$", re.MULTILINE)
 
 
@@ -54,8 +55,6 @@ def attribute(thread: int, time: float, files: Sequence[str]) -> Sample:
 def under_load(samples: Sequence[Sample]) -> list[Sample]:
     """The worker's samples in the stream's last `SECONDS`. An idle worker looks up no MAC."""
     lookups = [sample for sample in samples if sample.stage == LOOKUPS]
-    if not lookups:
-        sys.exit("error: no sample is in a MAC lookup: SLUICED must be a release build that is not stripped")
     # A few lookups of control frames may follow the stream.
     end = lookups[len(lookups) * 99 // 100].time
     worker = statistics.mode(sample.thread for sample in lookups)
@@ -91,21 +90,29 @@ def _source_files(program: Path, places: set[str]) -> dict[str, list[str]]:
             for place, line in zip(addresses, found.splitlines(), strict=True)}
 
 
+def read_samples(data: Path, sluiced: Path, *selection: str) -> list[Sample]:
+    """Reads what `RECORD` has written. `selection` has options of `perf script`."""
+    lines = _SAMPLE.findall(_run("perf", "script", f"--input={data}", *selection, "--no-demangle",
+                                 "--fields=tid,time,ip,sym,symoff,dso"))
+    files = _source_files(sluiced, {place for _, _, place, program in lines if program == str(sluiced)})
+    samples = [attribute(int(thread), float(time), files.get(place, [program])) for thread, time, place, program in lines]
+    if all(sample.stage != LOOKUPS for sample in samples):
+        sys.exit("error: no sample is in a MAC lookup: SLUICED must be a release build that is not stripped")
+    return samples
+
+
 def _record(case: str, sluiced: Path, tools: Path) -> list[Sample]:
     with tempfile.TemporaryDirectory() as folder:
         data = Path(folder, "perf.data")
         # With one CPU, perf would miss the mappings of a daemon that starts on another.
-        said = _run("perf", "record", "--quiet", "--no-buildid", "--event=cpu-clock", "--all-cpus", f"--output={data}", "--",
+        said = _run(*RECORD, "--all-cpus", f"--output={data}", "--",
                     tools / "sluice-perf", "all", "--rows=P15,P16,P17,P19", f"--cases={case}", "--devices=sluice", "--rounds=1",
                     "--continuous", f"--device-cpu={CPU}", f"--folder={folder}", f"--sluiced={sluiced}",
                     f"--generator={tools / 'sluice-loadgen'}")
-        lines = _SAMPLE.findall(_run("perf", "script", f"--input={data}", f"--cpu={CPU}", "--no-demangle",
-                                     "--fields=tid,time,ip,sym,symoff,dso"))
+        samples = read_samples(data, sluiced, f"--cpu={CPU}")
     if "generator-limited" in said:
         print(f"{case}: the generator was the limit, so the shares include empty polls", file=sys.stderr)
-    files = _source_files(sluiced, {place for _, _, place, program in lines if program == str(sluiced)})
-    return under_load([attribute(int(thread), float(time), files.get(place, [program]))
-                       for thread, time, place, program in lines])
+    return under_load(samples)
 
 
 def main() -> None:

@@ -4,6 +4,7 @@
 """
 
 import argparse
+import collections
 import contextlib
 import os
 import signal
@@ -15,6 +16,8 @@ import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
+
+import worker_profile
 
 from . import replay, usage
 from .control import Control
@@ -44,7 +47,8 @@ class Cluster:
         settings = {"FOLDER": folder, "CPU": ",".join(map(str, cpus)), "HELPER_CPU": helper_cpu, "ETHDEV": "net_pcap",
                     "WORK": "gateway", "REDUNDANT": "yes", "PASSES": 1, "UNDERLAY": "ipv4", "UNDERLAY_MTU": 1550,
                     "FIRST_VID": replay.FIRST_VID, "VLANS": replay.VLANS, "PEERS": replay.PEERS, "PEERS_PER_VNI": replay.PEERS}
-        self._workers, self._log, self._control = len(cpus), folder / "device.log", Control(str(folder / "control.sock"))
+        self._workers = [f"sluice-work-{worker}" for worker in range(len(cpus))]
+        self._log, self._control = folder / "device.log", Control(str(folder / "control.sock"))
         with self._log.open("w") as log:
             self._script = subprocess.Popen([DEVICE, "run"], stdin=subprocess.PIPE, stdout=log, stderr=log, process_group=0,
                                             env=os.environ | {name: str(value) for name, value in settings.items()})
@@ -60,7 +64,7 @@ class Cluster:
             os.killpg(self._script.pid, number)
 
     def failure(self, what: str) -> LabError:
-        return LabError(f"the gateway with {self._workers} worker(s) {what}; repeat on an idle machine. Its log ends:\n"
+        return LabError(f"the gateway with {len(self._workers)} worker(s) {what}; repeat on an idle machine. Its log ends:\n"
                         + "\n".join(self._log.read_text().splitlines()[-15:]))
 
     def forwards(self) -> bool:
@@ -70,14 +74,27 @@ class Cluster:
             return self.turn().is_clean
         return False
 
+    def _daemon(self) -> int:
+        """The script starts the measured gateway first."""
+        return int(Path(f"/proc/{self._script.pid}/task/{self._script.pid}/children").read_text().split()[0])
+
+    @contextlib.contextmanager
+    def profiled(self) -> Iterator[collections.Counter[str]]:
+        """Yields the workers' samples by stage, which are counted when the block ends."""
+        daemon, data, counts = self._daemon(), self._log.with_name("perf.data"), collections.Counter[str]()
+        # perf records until `cat` sees its input closed.
+        with subprocess.Popen([*worker_profile.RECORD, "--freq=1000", f"--pid={daemon}", f"--output={data}", "--", "cat"],
+                              stdin=subprocess.PIPE):
+            yield counts
+        samples = worker_profile.read_samples(data, Path(f"/proc/{daemon}/exe").resolve(), f"--comms={','.join(self._workers)}")
+        counts.update(sample.stage for sample in samples)
+
     def turn(self) -> Turn:
         before, began = self._control.get("accounting")["total"], time.monotonic()
-        # The script starts the measured gateway first.
-        daemon = int(Path(f"/proc/{self._script.pid}/task/{self._script.pid}/children").read_text().split()[0])
-        cpu_ms = usage.measure([[daemon]], TURN_SECONDS)[0].cpu_ms
+        cpu_ms = usage.measure([[self._daemon()]], TURN_SECONDS)[0].cpu_ms
         after, seconds = self._control.get("accounting")["total"], time.monotonic() - began
         sent, dropped, copied = (int(after.get(key, 0)) - int(before.get(key, 0)) for key in ("sent", "dropped", "copied"))
-        share = statistics.mean(cpu_ms[f"sluice-work-{worker}"] for worker in range(self._workers)) / 1000
+        share = statistics.mean(cpu_ms[worker] for worker in self._workers) / 1000
         rate = sent / seconds / 1e6
         return Turn(rate, rate / (share or 1), dropped + copied < STRAY_MAX * sent)
 
@@ -109,21 +126,36 @@ def _row(name: str, pairs: Sequence[tuple[float, float]]) -> str:
     return f"| {name} |" + "".join(f" {statistics.median(each):.2f} ({min(each):.2f} to {max(each):.2f}) |" for each in columns)
 
 
+def nanoseconds(workers: int, turns: Sequence[Turn], counts: collections.Counter[str]) -> dict[str, float]:
+    """Splits the time that a worker takes for a frame into the stages, and the time without its CPU."""
+    whole = 1000 * workers / statistics.median(turn.rate for turn in turns)
+    running = 1000 * workers / statistics.median(turn.net_rate for turn in turns)
+    stages = {stage: running * counts[stage] / counts.total() for stage in (*worker_profile.STAGES, worker_profile.REST)}
+    return stages | {"other threads on the worker's CPU": whole - running, "all": whole}
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(prog="./scripts/bench workers", description=__doc__)
     parser.add_argument("--workers", type=int, default=2, choices=range(2, 17), metavar="N", help="on the last N CPUs (2)")
     parser.add_argument("--rounds", type=int, default=5, help="of two seconds each (5)")
     parser.add_argument("--quick", action="store_true", help="measure the demo's build instead of a release build")
+    parser.add_argument("--profile", action="store_true", help="also show a frame's time in each stage")
     options, cpus = parser.parse_args(), sorted(os.sched_getaffinity(0))
     if options.workers > len(cpus):
         parser.error(f"--workers {options.workers} needs as many CPUs, and there are {len(cpus)}")
     if options.rounds < 1:
         parser.error("--rounds must be at least 1")
-    with _started(cpus[-1:], cpus[0]) as one, _started(cpus[-options.workers:], cpus[0]) as many:
+    with _started(cpus[-1:], cpus[0]) as one, _started(cpus[-options.workers:], cpus[0]) as many, contextlib.ExitStack() as stack:
+        counts = [stack.enter_context(cluster.profiled()) for cluster in (one, many) if options.profile]
         rounds = [_round([one, many]) for _ in range(options.rounds)]
     print(f"| million frames/s | 1 worker | {options.workers} workers | ratio |\n|---|---:|---:|---:|")
     print(_row("by the clock", [(first.rate, second.rate) for first, second in rounds]))
     print(_row("by the workers' CPU time", [(first.net_rate, second.net_rate) for first, second in rounds]))
+    if options.profile:
+        alone, together = map(nanoseconds, (1, options.workers), zip(*rounds, strict=True), counts)
+        print(f"\n| ns of a worker for each frame | 1 worker | {options.workers} workers |\n|---|---:|---:|")
+        for stage in alone:
+            print(f"| {stage} | {alone[stage]:.1f} | {together[stage]:.1f} |")
 
 
 if __name__ == "__main__":

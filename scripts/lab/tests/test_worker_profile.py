@@ -2,8 +2,10 @@
 
 import re
 import unittest
+from collections import Counter
 from pathlib import Path
 
+from lab.bench_workers import Turn, nanoseconds
 from worker_profile import LOOKUPS, REST, STAGES, Sample, attribute, under_load
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -27,6 +29,10 @@ class WorkerProfile(unittest.TestCase):
     def test_other_threads_on_the_cpu_are_left_out(self):
         worker = [Sample(1, 0.1, LOOKUPS, ""), Sample(1, 0.2, REST, ""), Sample(1, 0.3, LOOKUPS, "")]
         self.assertEqual(under_load([Sample(2, 0, REST, "")] * 9 + worker), worker)
+
+    def test_stages_and_other_threads_add_up_to_a_frame_of_one_worker(self):
+        times = nanoseconds(2, [Turn(rate=10, net_rate=20, is_clean=True)], Counter({LOOKUPS: 1, REST: 3}))
+        self.assertEqual((times[LOOKUPS], times[REST], times.pop("all"), sum(times.values())), (25, 75, 200, 200))
 
     def test_every_stage_names_source_files_of_the_tree(self):
         files = "\n".join(str(path) for folder in ("fwd", "pmd-config") for path in (ROOT / folder).rglob("*.rs"))
