@@ -393,9 +393,17 @@ fn rewrite(context: &TraceContext<'_>, egress: Route, frames: &[Vec<u8>]) -> Str
 fn explain_drop(context: &TraceContext<'_>, loss: &Loss, counts: &Snapshot) -> v1::TraceDrop {
     let Loss { reason, port, .. } = *loss;
     let cause = cause::explain(context, loss);
-    let last = context.shared.observed.lock().samples.get(port, reason).map(|(time, sample)| {
-        (describe(&sample.head), duration(context.shared.now().saturating_sub(*time)))
-    });
+    let vlan = unknown_vlan(context, loss);
+    // The port keeps one sample for all of its unknown VLANs.
+    let is_alike = |head: &[u8]| {
+        let vid = Header::parse(head).ok().and_then(|header| header.outer_vid_raw());
+        vlan.is_none_or(|vlan| vid.map(u32::from) == Some(vlan.vid))
+    };
+    let last =
+        context.shared.observed.lock().samples.get(port, reason).and_then(|(time, sample)| {
+            let age = duration(context.shared.now().saturating_sub(*time));
+            is_alike(&sample.head).then(|| (describe(&sample.head), age))
+        });
     let (last_summary, last_age) = last.unzip();
     v1::TraceDrop {
         reason: reason.name().to_owned(),
@@ -407,7 +415,7 @@ fn explain_drop(context: &TraceContext<'_>, loss: &Loss, counts: &Snapshot) -> v
         frames_per_second: rate(context, port, reason),
         last_summary: last_summary.unwrap_or_default(),
         last_age,
-        vlan: unknown_vlan(context, loss),
+        vlan,
     }
 }
 
