@@ -376,7 +376,7 @@ conditions! {
     TrunkProbesLost = "TRUNK_PROBES_LOST", Warning,
         meaning: "Probes or claims between two trunks of a gateway bridge are lost, and the evidence does not show which trunk is at fault.",
         effect: "No VLAN is moved. The VLANs of either trunk may be cut off from all or part of the physical network.",
-        remedy: "Check both switch ports, the path between them, and that the switches flood 03:53:4c:50:52:42. To move the VLANs off a trunk, set `admin: down` on it.",
+        remedy: "Check both switch ports, the path between them, and that the switches flood 03:53:4c:50:52:42 and their storm control does not drop it. To move the VLANs off a trunk, set `admin: down` on it.",
         details: "In a quiet network, a broadcast from an end host usually shows which trunk is at fault, unless that trunk forwards no VLAN and can still send. See docs/operate/redundancy.md#continuity-checks.";
     VlanMissing = "VLAN_MISSING", Warning,
         meaning: "Probes or claims pass between two trunks in some VLANs, but not in those that the message names.",
