@@ -14,6 +14,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import NamedTuple
 
@@ -107,23 +108,37 @@ def _started(cpus: Sequence[int], helper_cpu: int) -> Iterator[Cluster]:
         yield cluster
 
 
-def _round(clusters: Sequence[Cluster]) -> list[Turn]:
-    """Returns the medians of each cluster's turns."""
-    turns: dict[Cluster, list[Turn]] = {cluster: [] for cluster in clusters}
-    for cluster in [*clusters] * TURNS:
-        for other in clusters:
-            other.signal(signal.SIGCONT if other is cluster else signal.SIGSTOP)
-        turn = cluster.turn()
+def _turn(clusters: Sequence[Cluster]) -> Turn:
+    """Measures clusters that run at once, and adds their rates."""
+    with ThreadPoolExecutor(len(clusters)) as pool:
+        turns = list(pool.map(Cluster.turn, clusters))
+    for cluster, turn in zip(clusters, turns, strict=True):
         if not turn.is_clean:
             raise cluster.failure("has dropped or flooded frames")
-        turns[cluster].append(turn)
+    return Turn(sum(turn.rate for turn in turns), sum(turn.net_rate for turn in turns), True)
+
+
+def _round(groups: Sequence[Sequence[Cluster]]) -> list[Turn]:
+    """Returns the medians of each group's turns. The clusters of the other groups are stopped meanwhile."""
+    turns: list[list[Turn]] = [[] for _ in groups]
+    for group, own in [*zip(groups, turns, strict=True)] * TURNS:
+        for cluster in {cluster for each in groups for cluster in each}:
+            cluster.signal(signal.SIGCONT if cluster in group else signal.SIGSTOP)
+        own.append(_turn(group))
     return [Turn(statistics.median(turn.rate for turn in own), statistics.median(turn.net_rate for turn in own), True)
-            for own in turns.values()]
+            for own in turns]
 
 
-def _row(name: str, pairs: Sequence[tuple[float, float]]) -> str:
-    columns = [*zip(*pairs, strict=True), tuple(many / one for one, many in pairs)]
-    return f"| {name} |" + "".join(f" {statistics.median(each):.2f} ({min(each):.2f} to {max(each):.2f}) |" for each in columns)
+def rates_table(headings: tuple[str, str], pairs: Sequence[tuple[Turn, Turn]]) -> str:
+    """The median and range of both sides' rates, and of each round's second rate divided by its first."""
+    rows = {"by the clock": [(first.rate, second.rate) for first, second in pairs],
+            "by the workers' CPU time": [(first.net_rate, second.net_rate) for first, second in pairs]}
+    lines = [f"| million frames/s | {headings[0]} | {headings[1]} | ratio |", "|---|---:|---:|---:|"]
+    for name, rates in rows.items():
+        columns = [*zip(*rates, strict=True), tuple(second / first for first, second in rates)]
+        cells = (f" {statistics.median(each):.2f} ({min(each):.2f} to {max(each):.2f}) |" for each in columns)
+        lines.append(f"| {name} |" + "".join(cells))
+    return "\n".join(lines)
 
 
 def nanoseconds(workers: int, turns: Sequence[Turn], counts: collections.Counter[str]) -> dict[str, float]:
@@ -140,20 +155,29 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=5, help="of two seconds each (5)")
     parser.add_argument("--quick", action="store_true", help="measure the demo's build instead of a release build")
     parser.add_argument("--profile", action="store_true", help="also show a frame's time in each stage")
+    parser.add_argument("--apart", action="store_true",
+                        help="also run N gateways of one worker at once: they share nothing, and show what the machine allows")
     options, cpus = parser.parse_args(), sorted(os.sched_getaffinity(0))
     if options.workers > len(cpus):
         parser.error(f"--workers {options.workers} needs as many CPUs, and there are {len(cpus)}")
     if options.rounds < 1:
         parser.error("--rounds must be at least 1")
-    with _started(cpus[-1:], cpus[0]) as one, _started(cpus[-options.workers:], cpus[0]) as many, contextlib.ExitStack() as stack:
+    used = cpus[-options.workers:]
+    with contextlib.ExitStack() as stack:
+        one, many = (stack.enter_context(_started(own, cpus[0])) for own in (used[-1:], used))
+        groups = [[one], [many]]
+        if options.apart:
+            groups.append([stack.enter_context(_started([cpu], cpus[0])) for cpu in used])
         counts = [stack.enter_context(cluster.profiled()) for cluster in (one, many) if options.profile]
-        rounds = [_round([one, many]) for _ in range(options.rounds)]
-    print(f"| million frames/s | 1 worker | {options.workers} workers | ratio |\n|---|---:|---:|---:|")
-    print(_row("by the clock", [(first.rate, second.rate) for first, second in rounds]))
-    print(_row("by the workers' CPU time", [(first.net_rate, second.net_rate) for first, second in rounds]))
+        rounds = [_round(groups) for _ in range(options.rounds)]
+    workers = f"{options.workers} workers"
+    print(rates_table(("1 worker", workers), [(turns[0], turns[1]) for turns in rounds]))
+    if options.apart:
+        apart = f"{options.workers} gateways of 1 worker"
+        print("\n" + rates_table((apart, workers), [(turns[2], turns[1]) for turns in rounds]))
     if options.profile:
         alone, together = map(nanoseconds, (1, options.workers), zip(*rounds, strict=True), counts)
-        print(f"\n| ns of a worker for each frame | 1 worker | {options.workers} workers |\n|---|---:|---:|")
+        print(f"\n| ns of a worker for each frame | 1 worker | {workers} |\n|---|---:|---:|")
         for stage in alone:
             print(f"| {stage} | {alone[stage]:.1f} | {together[stage]:.1f} |")
 

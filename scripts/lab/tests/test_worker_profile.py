@@ -5,7 +5,7 @@ import unittest
 from collections import Counter
 from pathlib import Path
 
-from lab.bench_workers import Turn, nanoseconds
+from lab.bench_workers import Turn, nanoseconds, rates_table
 from worker_profile import LOOKUPS, REST, STAGES, Sample, attribute, under_load
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -33,6 +33,13 @@ class WorkerProfile(unittest.TestCase):
     def test_stages_and_other_threads_add_up_to_a_frame_of_one_worker(self):
         times = nanoseconds(2, [Turn(rate=10, net_rate=20, is_clean=True)], Counter({LOOKUPS: 1, REST: 3}))
         self.assertEqual((times[LOOKUPS], times[REST], times.pop("all"), sum(times.values())), (25, 75, 200, 200))
+
+    def test_only_rates_of_one_round_are_divided(self):
+        rounds = [(Turn(1, 1, True), Turn(2, 4, True)), (Turn(4, 4, True), Turn(6, 8, True)),
+                  (Turn(5, 5, True), Turn(9, 9, True))]
+        self.assertEqual(rates_table(("one", "two"), rounds).splitlines()[2:], [
+            "| by the clock | 4.00 (1.00 to 5.00) | 6.00 (2.00 to 9.00) | 1.80 (1.50 to 2.00) |",
+            "| by the workers' CPU time | 4.00 (1.00 to 5.00) | 8.00 (4.00 to 9.00) | 2.00 (1.80 to 4.00) |"])
 
     def test_every_stage_names_source_files_of_the_tree(self):
         files = "\n".join(str(path) for folder in ("fwd", "pmd-config") for path in (ROOT / folder).rglob("*.rs"))
