@@ -289,7 +289,7 @@ def _advice(report: Report, site: Site) -> None:
     drop = site.trace(*arguments)[1]["hops"][0]["trace"]["drops"][0]
     report.check("SEEN has the real frame of VLAN 300", drop["vlan"]["frames"] == "1" and "vlan 300" in drop["lastSummary"], drop)
     other = site.trace("--in", "t0", "--vlan", "301", "--src", SERVER)[1]["hops"][0]["trace"]["drops"][0]
-    report.check("and not in the trace of another VLAN", other["reason"] == "vlan_unknown" and not other.get("lastSummary"), other)
+    report.check("but not for another VLAN", other["reason"] == "vlan_unknown" and not other.get("lastSummary"), other)
     for command in drop["fix"].split("`")[1::2]:
         if "BRIDGE" not in command:  # the alternative for a bridge that exists
             gateway.cli(*command.split()[1:])
