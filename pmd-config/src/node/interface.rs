@@ -93,7 +93,7 @@ pub enum Kind<Nic = PciSelector> {
     Vdev {
         /// DPDK's name of the driver, such as `net_memif`.
         driver: String,
-        /// The most queue pairs to open. Only the operator knows how many the device's peer serves.
+        /// The number of queue pairs. Only the operator knows how many the driver fills.
         queues: u16,
     },
 }

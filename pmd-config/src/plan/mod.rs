@@ -116,7 +116,12 @@ impl PlannedInterface {
         // without a TX queue, so that its LACP and BFD packets need no hand-over.
         let per_poller = queues.workers.len().div_ceil(pollers.len().max(1));
         let pairs = u16::try_from(per_poller * pollers.len()).unwrap_or(u16::MAX);
-        let wanted = if device.is_peer_limited() { queues.peer_queues } else { pairs };
+        let wanted = match &device {
+            // Its driver may fill all of them, however few the workers are.
+            PlannedDevice::Vdev { queues, .. } => *queues,
+            _ if device.is_peer_limited() => queues.peer_queues,
+            _ => pairs,
+        };
         let (rx_descriptors, tx_descriptors) = device.descriptors();
         Self {
             name: interface.name.clone(),

@@ -298,6 +298,15 @@ fn single_queue_device_is_shared_by_two_workers() {
 }
 
 #[test]
+fn every_queue_of_a_vdev_is_opened_even_by_one_worker() {
+    let fake = FakeHost::bare();
+    fake.cpus(4, 1, 1);
+    let vdev = "[interfaces.a]\nkind = 'vdev'\ndriver = 'net_af_packet'\nqueues = 2\n";
+    let plan = planned(&fake, &format!("cores = '1'\n{vdev}"));
+    assert_eq!((plan.workers.len(), plan.interfaces[0].queues), (1, 2));
+}
+
+#[test]
 fn cpu_quota_below_thread_count_warns() {
     let fake = FakeHost::bare();
     fake.cpus(4, 1, 1);
