@@ -57,7 +57,8 @@ fn set_realtime_priority() {
     {
         tracing::info!(
             %error,
-            "leases may lapse when this machine is busy: to keep them needs CAP_SYS_NICE"
+            "real-time scheduling was refused, so leases may lapse when this machine is busy: grant \
+             CAP_SYS_NICE and a cgroup with real-time budget, or choose slower timers"
         );
     }
 }
