@@ -65,6 +65,8 @@ pub(crate) fn compare(file: &str, actual: &str) {
     let path = format!("{}/tests/it/golden/{file}", env!("CARGO_MANIFEST_DIR"));
     let expected = Data::read_from(path.as_ref(), Some(snapbox::data::DataFormat::Text));
     let actual = actual.replace(env!("CARGO_PKG_VERSION"), "RELEASE");
+    // YAML quotes the version of a release, but not one that ends in `-dev`.
+    let actual = actual.replace("version: \"RELEASE\"", "version: RELEASE");
     assert_data_eq!(Data::text(actual), expected.raw());
 }
 
