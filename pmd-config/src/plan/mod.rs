@@ -151,6 +151,7 @@ pub struct PlannedInterface {
     pub pollers: Vec<usize>,
     /// Number of queue pairs: one per worker, rounded up to a multiple of the pollers, and up to the driver's limit,
     /// which a NIC reveals only when opened. Workers without a queue hand their frames to those with one.
+    /// A `vdev` has as many as its key `queues` says.
     pub queues: u16,
     /// Descriptors per receive queue.
     pub rx_descriptors: u16,
