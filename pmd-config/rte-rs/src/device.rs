@@ -140,6 +140,20 @@ pub enum DeviceError {
         /// Maximum number of queues.
         most: u16,
     },
+    /// A `vdev` has more receive queues than would be polled, or fewer queues than were requested.
+    #[error(
+        "`queues` is {asked}, but device {device} has created {created} receive queues and allows {most} queue \
+         pairs: make `queues` and `driver_args` agree"
+    )]
+    VdevQueues {
+        device: String,
+        /// Number of queues requested.
+        asked: u16,
+        /// Number of receive queues that the driver has created from its arguments.
+        created: u16,
+        /// Maximum number of queues.
+        most: u16,
+    },
     /// Frames of this MTU do not fit into the pool's buffers or the driver's rings.
     #[error(
         "an MTU of {mtu} needs buffers of {needed} bytes, but those for {device} have {room}: size \

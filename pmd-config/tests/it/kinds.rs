@@ -128,6 +128,21 @@ fn vdev_with_an_unknown_driver_names_interface_driver_and_remedy() {
 }
 
 #[test]
+fn vdev_is_refused_if_a_queue_of_its_driver_would_not_be_polled() {
+    enter_new_netns();
+    ip("link add gw1 type veth peer name host1");
+    let folder = tempfile::tempdir().unwrap();
+    let keys = "[interfaces.a]\nkind = 'vdev'\ndriver = 'net_af_packet'\n\
+                driver_args = 'iface=gw1,qpairs=2,framecnt=16'\n";
+
+    let error = refused(&node(folder.path(), keys)).to_string();
+
+    for part in ["interface a", "`queues` is 1", "created 2 receive queues"] {
+        assert!(error.contains(part), "{error}");
+    }
+}
+
+#[test]
 fn memif_carries_frames_between_its_server_and_its_client() {
     let folder = tempfile::tempdir().unwrap();
     let socket = folder.path().join("memif.sock");

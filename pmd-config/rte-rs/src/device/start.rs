@@ -44,12 +44,18 @@ impl Core {
     ) -> Result<Started, DeviceError> {
         let info = self.raw_info();
         let most = info.max_rx_queues.min(info.max_tx_queues);
+        // Some drivers create queues from their arguments, and fill them even if nobody polls them.
+        let (asked, created) = (config.queues, info.nb_rx_queues);
+        if self.spec().is_any_vdev() && !(created..=most).contains(&asked) {
+            let device = self.name().to_owned();
+            return Err(DeviceError::VdevQueues { device, asked, created, most });
+        }
         let layout = match self.nic() {
-            Some(nic) if most > 0 => nic.layout(config.queues, &info),
-            _ if (1..=most).contains(&config.queues) => Layout::plain(config.queues),
+            Some(nic) if most > 0 => nic.layout(asked, &info),
+            _ if (1..=most).contains(&asked) => Layout::plain(asked),
             _ => {
                 let device = self.name().to_owned();
-                return Err(DeviceError::Queues { device, asked: config.queues, most });
+                return Err(DeviceError::Queues { device, asked, most });
             }
         };
         let plain = Layout::plain(layout.pairs());
