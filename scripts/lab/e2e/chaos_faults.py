@@ -511,6 +511,8 @@ def new_cluster(chaos):
     chaos.note(f"{survivor} founds a new cluster")
     rack.found_anew(survivor)
     rack.reinstall(COMPUTE, survivor)
+    # No host that has seen the silent VMs is left to announce them, and a switch may still have them on its old port.
+    rack.introduce_silent_hosts()
     chaos.expect_traffic()
     chaos.note("the old majority boots")
     rack.boot(*lost)
