@@ -1,7 +1,6 @@
 //! Drives [`failover::coordinator::Coordinator`] with the log, and gives the heartbeat thread its key and addresses.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,14 +8,14 @@ use bridge_model::assignment::{Assignment, Generation, Incarnation};
 use bridge_model::replicated::{self, LogVersion, NodeId, Replicated};
 use cluster_raft::store::Identity;
 use failover::Timing;
-use failover::coordinator::{self, Action, Coordinator, Event};
+use failover::coordinator::{Action, Coordinator, Event};
 use failover::heartbeat::Format;
 use failover::member::{self, Failed, Overview};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
+use super::contacts::Contacts;
 use super::membership::registration::author;
-use super::resolver::Resolver;
 use super::state::Shared;
 use super::underlay::Underlay;
 use crate::leases::{Command, HeartbeatThread};
@@ -36,9 +35,19 @@ pub(super) async fn run(shared: Arc<Shared>, me: Identity, heartbeat_thread: Hea
     review.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (coordinator, started) = (Coordinator::new(me.node), Instant::now());
     let (proposal, notified) = (JoinSet::new(), Notified::default());
+    let contacts = Contacts::new(me.node);
     let underlay = Underlay::new(Arc::clone(&shared), heartbeat_thread.clone(), me.node);
-    let mut driver =
-        Driver { coordinator, started, shared, me, heartbeat_thread, underlay, proposal, notified };
+    let mut driver = Driver {
+        coordinator,
+        started,
+        shared,
+        me,
+        heartbeat_thread,
+        contacts,
+        underlay,
+        proposal,
+        notified,
+    };
     loop {
         let failure = async {
             match &failures {
@@ -66,7 +75,7 @@ pub(super) async fn run(shared: Arc<Shared>, me: Identity, heartbeat_thread: Hea
         let overview = driver.heartbeat_thread.overview();
         driver.share_failures(&overview);
         if driver.notified.has_begun {
-            let leader = driver.shared.status().leader;
+            let leader = driver.shared.leader();
             if leader.is_none() && driver.is_fetching(&state) {
                 driver.handle(Event::Fetching);
             }
@@ -93,6 +102,7 @@ struct Driver {
     shared: Arc<Shared>,
     me: Identity,
     heartbeat_thread: HeartbeatThread,
+    contacts: Contacts,
     underlay: Underlay,
     /// The task that proposes a new DF assignment. It runs separately because a dead leader can block it for seconds,
     /// just when failures must be reported to other members.
@@ -105,9 +115,6 @@ struct Driver {
 struct Notified {
     has_begun: bool,
     is_diverged: Option<bool>,
-    addresses: BTreeMap<NodeId, Vec<String>>,
-    resolver: Resolver,
-    resolved: Option<BTreeMap<NodeId, Vec<SocketAddr>>>,
     format: Format,
     format_checked: Option<Instant>,
     failed: Failed,
@@ -176,25 +183,9 @@ impl Driver {
         }
     }
 
-    fn notify_addresses(&mut self, state: &Replicated) {
-        let address = |id: NodeId| {
-            // An arbiter that was removed from the cluster keeps its last known addresses.
-            let member =
-                state.members.get(id).map(|member| state.addresses_of(member).cloned().collect());
-            let all: Vec<_> = member.or_else(|| self.notified.addresses.get(&id).cloned())?;
-            (id != self.me.node && !all.is_empty()).then_some((id, all))
-        };
-        let contacts = coordinator::contacts(state, &self.heartbeat_thread.overview());
-        let addresses: BTreeMap<NodeId, Vec<String>> =
-            contacts.into_iter().filter_map(address).collect();
-        let mut resolve =
-            |all: &[String]| all.iter().filter_map(|one| self.notified.resolver.get(one)).collect();
-        let resolved: BTreeMap<_, Vec<_>> =
-            addresses.iter().map(|(id, all)| (*id, resolve(all))).collect();
-        self.notified.addresses = addresses;
-        if self.notified.resolved.as_ref() != Some(&resolved) {
-            self.notified.resolved = Some(resolved.clone());
-            self.heartbeat_thread.send(Command::Addresses(resolved));
+    fn notify_addresses(&mut self, state: &Arc<Replicated>) {
+        if let Some(addresses) = self.contacts.follow(state, &self.heartbeat_thread.overview()) {
+            self.heartbeat_thread.send(Command::Addresses(addresses.clone()));
         }
     }
 

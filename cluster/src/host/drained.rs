@@ -22,7 +22,7 @@ pub(super) async fn run(node: Node, me: Identity, heartbeat_thread: Option<Heart
     loop {
         let state = Arc::clone(&states.borrow_and_update());
         let is_drained = state.drained.contains_key(&me.node);
-        let leads = is_drained && node.status().leader == Some(me.node);
+        let leads = is_drained && node.leader() == Some(me.node);
         let is_quiet = leads && is_quiet(&state, me.node);
         quiet_since = is_quiet.then(|| quiet_since.unwrap_or_else(Instant::now));
         // Keep the leadership until the new assignment is in effect: the new DFs learn of their role from the leader,

@@ -15,6 +15,7 @@
 
 mod certificates;
 mod clocks;
+mod contacts;
 mod coordinator;
 mod coverage;
 mod directory;

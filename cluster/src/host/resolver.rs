@@ -33,6 +33,11 @@ impl Resolver {
         }
         self.answers.get(address).copied()
     }
+
+    /// Whether any address has been a host name. Otherwise, no result of [`Self::get`] ever changes.
+    pub(super) fn has_names(&self) -> bool {
+        !self.asked.is_empty()
+    }
 }
 
 async fn look_up(address: String) -> Option<(String, SocketAddr)> {

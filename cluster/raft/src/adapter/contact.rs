@@ -51,9 +51,9 @@ impl Contact {
     /// Whether this node is the only voter and another leader exists. With several voters, clears the flag: the
     /// majority decides then, and a stale flag would apply if removing the diverged member left this node as the only
     /// voter.
-    pub(crate) fn check_rival(&self, voter_count: usize) -> bool {
+    pub(crate) fn check_rival(&self, voter_count: impl FnOnce() -> usize) -> bool {
         let mut inner = self.inner.lock();
-        inner.has_rival &= voter_count == 1;
+        inner.has_rival = inner.has_rival && voter_count() == 1;
         inner.has_rival
     }
 

@@ -101,7 +101,7 @@ impl Shared {
     /// The cause and remedy of a divergence. Reported only after the members that share this log
     /// have had time to elect a leader and have failed to.
     pub(super) fn divergence(&self) -> Option<String> {
-        if self.contact.check_rival(self.voter_count()) {
+        if self.contact.check_rival(|| self.voter_count()) {
             return Some(
                 "this member runs from an older disk on which it was the only voter, and the cluster has gone on \
                  without it. Remove it on another member, reset it (--reset-cluster) and join it again: see \

@@ -237,6 +237,11 @@ impl Node {
         self.shared.status()
     }
 
+    /// Returns [`NodeStatus::leader`] without building the whole status.
+    pub fn leader(&self) -> Option<NodeId> {
+        self.shared.leader()
+    }
+
     /// Returns [`NodeStatus::applied_index`] in constant time, without building the whole status.
     pub fn applied_index(&self) -> u64 {
         self.shared.raft.metrics().borrow().last_applied.map_or(0, |id| id.index)

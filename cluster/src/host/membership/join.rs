@@ -292,7 +292,7 @@ async fn wait_until_joined(
         let (voters, notes) = voters_and_notes(shared, identity.node);
         response.voter = voters.contains(&identity.node);
         response.notes = notes;
-        let should = shared.state().members.voters(shared.status().leader);
+        let should = shared.state().members.voters(shared.leader());
         let settled = response.voter || !eligible || !should.contains(&identity.node);
         if settled || tokio::time::Instant::now() >= until {
             return Ok(response);

@@ -84,6 +84,11 @@ impl Shared {
         NodeStatus { applied_index: status.applied_index.max(self.newest.lock().index), ..status }
     }
 
+    /// Returns [`NodeStatus::leader`] without building the whole status.
+    pub(crate) fn leader(&self) -> Option<NodeId> {
+        self.current.lock().node.as_ref()?.leader()
+    }
+
     fn node_status(&self) -> NodeStatus {
         let current = self.current.lock();
         if let Some(node) = &current.node {
