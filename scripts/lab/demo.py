@@ -16,14 +16,14 @@ from .demo_report import DemoReport
 from .expectations import is_empty
 from .gateway import describe_mac
 from .netns import PATIENCE, Lab, LabError, run
-from .parts import Part, Weight
+from .parts import Part, Tier, Weight
 from .report import last_line
 from .stream import Stream
 from .topology import (KERNEL_HOST, MACHINES, NOTHING, PICTURE, SERVERS, UPLINK_TRUNK, VLAN20,
                        WALK1, WALK2, WEB, WEB_VNI, Network, Watch)
 from .wire import BROADCAST, mac_bytes
 
-PART = Part(weight=Weight.LONGEST)
+PART = Part(weight=Weight.LONGEST, tier=Tier.CI)
 _SERVER, _VM2, _VM5 = SERVERS["server1"], MACHINES["vm2"], MACHINES["vm5"]
 _NEXT = """
 Next:  ./scripts/demo --play      a running site of your own, with a shell and the web page

@@ -33,8 +33,7 @@ def _is_part(module: ModuleType) -> bool:
 def select(parts: dict[str, Part], command: str | None = None) -> dict[str, Part]:
     """The parts of a long run, those that .ci/run adds ("ci"), or without a command those of ./scripts/test."""
     if command == "ci":
-        # The demo runs again, because .ci/run has the optimised binaries that users run it on.
-        return {name: part for name, part in parts.items() if part.tier is Tier.CI or part.thorough_in_ci or name == "demo"}
+        return {name: part for name, part in parts.items() if part.tier is Tier.CI or part.thorough_in_ci}
     return {name: part for name, part in parts.items() if (part.command == command if command else part.tier is Tier.TEST)}
 
 

@@ -2,9 +2,11 @@
 
 from ..netns import run as execute
 from ..netns import wait_until
+from ..parts import Part, Tier
 from .pair import GATEWAYS
 from .rack import HOLD_SECONDS, PATIENCE, Rack
 
+PART = Part(tier=Tier.CI)
 KEPT, REBOOTED = GATEWAYS
 
 

@@ -5,11 +5,13 @@ import time
 
 from ..capture import Port
 from ..netns import wait_until
+from ..parts import Part, Tier
 from ..timers import Stalls, check_lossless
 from ..wire import mac_bytes
 from .pair import COMPUTE, GATEWAYS, WITNESS
 from .rack import HOLD_SECONDS, PATIENCE, Rack
 
+PART = Part(tier=Tier.CI)
 SURVIVOR, LOST = GATEWAYS
 # From bridge-model/failover/src/claims/format.rs.
 _MAGIC = b"SLCL\x01"

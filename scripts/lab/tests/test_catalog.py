@@ -25,9 +25,9 @@ class CatalogTest(unittest.TestCase):
         families = {name.partition("_")[0] for name in self.parts if "_" in name} - {"openstack"}
         self.assertLessEqual(families, {name.partition("_")[0] for name in in_ci})
 
-    def test_ci_repeats_only_the_demo_and_thorough_parts(self):
+    def test_ci_repeats_only_thorough_parts(self):
         thorough = {name for name, part in self.parts.items() if part.thorough_in_ci}
-        self.assertEqual(catalog.select(self.parts).keys() & catalog.select(self.parts, "ci").keys(), {"demo", *thorough})
+        self.assertEqual(catalog.select(self.parts).keys() & catalog.select(self.parts, "ci").keys(), thorough)
 
     def test_a_part_outside_ci_needs_a_command(self):
         with self.assertRaises(ValueError):
