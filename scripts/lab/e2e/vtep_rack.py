@@ -3,6 +3,7 @@
 import json
 
 from ..linux_vtep import LinuxVtep
+from ..netns import inside, write_sysctl
 from .pair import GATEWAYS
 from .rack import MlagRack, Rack
 
@@ -26,4 +27,9 @@ class VtepRack(Rack):
 
 
 class MlagVtepRack(VtepRack, MlagRack):
-    pass
+    def __init__(self, report):
+        super().__init__(report)
+        # A VTEP that waits for one gateway's ARP reply would hold back that gateway's copies of its floods. No DF can
+        # tell such late copies from repeated frames: see "Known holes" in docs/design/failover.md.
+        with inside(self.vtep.leg.namespace):
+            write_sysctl(f"net/ipv4/neigh/{self.vtep.leg.device}/unres_qlen_bytes", 0)
