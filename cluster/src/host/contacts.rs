@@ -15,8 +15,8 @@ type Resolved = BTreeMap<NodeId, Vec<SocketAddr>>;
 /// The addresses of the members in [`coordinator::contacts`], except this one.
 pub(super) struct Contacts {
     me: NodeId,
-    /// What `addresses` was derived from: the state, and whether its assignment was in effect. Deriving them walks all
-    /// members, which is too much for every review.
+    /// The state that `addresses` comes from, and whether its assignment was in effect. Listing the addresses walks all
+    /// members, so that is done only when one of these changes.
     source: Option<(Arc<Replicated>, bool)>,
     addresses: BTreeMap<NodeId, Vec<String>>,
     resolver: Resolver,
