@@ -177,6 +177,7 @@ impl Endpoint {
             is_overrun: self.overrun_at.is_some_and(|at| now < at + Timing::PROBE_EXCUSE),
             has_lost_bpdus: self.plan.has_tree
                 && self.bpdu_at.is_some_and(|at| now >= at + bpdu_lifetime),
+            is_unreached: !self.has_received && self.overrun_at.is_none() && !self.plan.has_tree,
         }
     }
 

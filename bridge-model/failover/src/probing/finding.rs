@@ -37,10 +37,12 @@ impl Finding {
         }
     }
 
-    /// Combines the observations of both trunks into a finding; `None` while either is unsure. The peer reaches the
+    /// Combines the observations of both trunks into a finding; `None` while they show nothing. The peer reaches the
     /// same finding with the two ends swapped.
     pub(super) fn of(here: Evidence, there: Evidence) -> Option<Self> {
         Some(match (here.hearing, there.hearing) {
+            _ if here.is_unreached && there.sees_floods => Self::Here(Fault::Dead),
+            _ if there.is_unreached && here.sees_floods => Self::There(Fault::Dead),
             (Hearing::Unsure, _) | (_, Hearing::Unsure) => return None,
             (Hearing::Yes, Hearing::Yes) => Self::Passing,
             (Hearing::Yes, Hearing::No) if there.receives => Self::Here(Fault::Mute),

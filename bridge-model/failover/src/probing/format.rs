@@ -19,7 +19,7 @@
 //! | 8, 8 | the sender's run and round |
 //! | 8, 8 | run and round of the receiver's last report |
 //! | 1 | [`Hearing`]: 0 unsure, 1 yes, 2 no |
-//! | 1 | flags: 1 receives, 2 sees floods, 4 withdrawn, 8 reads both bitmaps, 16 the signals are claims, 32 BPDUs have ceased |
+//! | 1 | flags: 1 receives, 2 sees floods, 4 withdrawn, 8 reads both bitmaps, 16 the signals are claims, 32 BPDUs have ceased, 64 unreached |
 //! | 0, 512 or 1024 | [`VlanReport`]: a bit for each VID, least significant first, in up to two bitmaps. Set in the first: lacking; in the second: unheard; in both: withdrawn |
 //! | 16 | HMAC-SHA256 over all before it, first half |
 
@@ -47,6 +47,7 @@ const WITHDRAWN: u8 = 4;
 const BOTH_BITMAPS: u8 = 8;
 const BY_CLAIMS: u8 = 16;
 const LOST_BPDUS: u8 = 32;
+const UNREACHED: u8 = 64;
 
 /// Identifies the round in which a message was sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -83,16 +84,25 @@ pub enum Hearing {
 
 /// One trunk's observations of the path to another trunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags of the format")]
 pub struct Evidence {
     /// Whether the other trunk's probes arrive.
     pub hearing: Hearing,
     /// The other trunk's probes do not arrive, but other frames recently have, so this trunk can receive.
     pub receives: bool,
-    /// The other trunk does not receive this trunk's probes, and this trunk has recently received a flooded frame that
-    /// should have reached both.
+    /// The other trunk may be deaf, and this trunk has received a flooded frame that should have reached both.
     pub sees_floods: bool,
     /// BPDUs have ceased. Some port of a cable always sends them, so this trunk cannot receive.
     pub has_lost_bpdus: bool,
+    /// The trunk has received nothing since it got carrier, and cannot yet tell whether claims should arrive.
+    pub is_unreached: bool,
+}
+
+impl Evidence {
+    /// Whether a flood at the other trunk would show that this one cannot receive.
+    pub(super) fn may_be_deaf(self) -> bool {
+        self.hearing == Hearing::No || self.is_unreached
+    }
 }
 
 /// The report that one trunk sends to another in each round. It also proves that the round's probes were sent.
@@ -203,6 +213,7 @@ impl Report {
             flag(evidence.receives, RECEIVES)
                 | flag(evidence.sees_floods, SEES_FLOODS)
                 | flag(evidence.has_lost_bpdus, LOST_BPDUS)
+                | flag(evidence.is_unreached, UNREACHED)
                 | flag(self.is_withdrawn, WITHDRAWN)
                 | flag(self.reads_both_bitmaps, BOTH_BITMAPS)
                 | flag(self.signal == Signal::Claims, BY_CLAIMS),
@@ -221,6 +232,7 @@ impl Report {
             receives: flags & RECEIVES != 0,
             sees_floods: flags & SEES_FLOODS != 0,
             has_lost_bpdus: flags & LOST_BPDUS != 0,
+            is_unreached: flags & UNREACHED != 0,
         };
         Some(Self {
             from: NameHash(word(body, 5)?),
@@ -302,6 +314,7 @@ mod tests {
                     receives,
                     sees_floods: !receives,
                     has_lost_bpdus: receives,
+                    is_unreached: hearing == Hearing::Unsure,
                 },
                 is_withdrawn: hearing == Hearing::Unsure,
                 reads_both_bitmaps: receives,

@@ -30,11 +30,14 @@ const EXPIRED: u32 = 16;
 
 /// A summary of a trunk's counters for the round that is ending.
 #[derive(Clone, Copy, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Intake {
     pub(super) has_data: bool,
     /// This host may itself have dropped probes.
     pub(super) is_overrun: bool,
     pub(super) has_lost_bpdus: bool,
+    /// Nothing has arrived since the trunk got carrier, and no spanning tree could explain that.
+    pub(super) is_unreached: bool,
 }
 
 #[derive(Debug)]
@@ -64,7 +67,7 @@ struct Session {
     grace: usize,
     /// When this trunk last received any frame while the peer's probes were not arriving.
     received_at: Option<Duration>,
-    /// When this trunk last received a flooded frame while its own probes were not reaching the peer.
+    /// When this trunk last received a flooded frame while the peer may have been deaf.
     flooded_at: Option<Duration>,
     /// The VLANs in which frames from the overlay have arrived in this round.
     from_overlay: VlanSet,
@@ -115,7 +118,7 @@ impl Path {
     pub(super) fn is_in_doubt(&self) -> bool {
         self.session.as_ref().is_some_and(|Session { report: there, missed, .. }| {
             *missed >= Some(DOUBTFUL)
-                || there.evidence.hearing == Hearing::No
+                || there.evidence.may_be_deaf()
                 || !there.vlans.unheard.is_empty()
                 || !self.vlans.suspect().is_empty()
         })
@@ -231,7 +234,7 @@ impl Path {
         session.from_overlay.extend((sighting.origin == Origin::Overlay).then_some(sighting.vid));
         let is_due_there =
             sighting.origin == Origin::PhysicalFlood && self.peer.shared.contains(sighting.vid);
-        if is_due_there && session.report.evidence.hearing == Hearing::No {
+        if is_due_there && session.report.evidence.may_be_deaf() {
             session.flooded_at = Some(now);
         }
     }
@@ -296,6 +299,7 @@ const NO_EVIDENCE: Evidence = Evidence {
     receives: false,
     sees_floods: false,
     has_lost_bpdus: false,
+    is_unreached: false,
 };
 
 impl Session {
@@ -359,10 +363,12 @@ impl Session {
     }
 
     fn update_evidence(&mut self, now: Duration, timing: &Timing, intake: Intake) {
-        if self.report.evidence.hearing != Hearing::No {
-            self.flooded_at = None;
-        }
-        let memory = timing.probe_evidence();
+        let (there, memory) = (self.report.evidence, timing.probe_evidence());
+        // A flood expires in half the time of `receives`, or one that reached both trunks would show that the peer cannot
+        // receive. It has certainly missed a peer that is unreached.
+        self.flooded_at
+            .take_if(|at| !there.may_be_deaf() || now >= *at + memory / 2 && !there.is_unreached);
+        let awaits_claims = self.report.signal == Signal::Claims && self.missed.is_none();
         self.evidence = Evidence {
             hearing: match self.missed {
                 Some(..DOUBTFUL) => Hearing::Yes,
@@ -370,10 +376,9 @@ impl Session {
                 _ => Hearing::Unsure,
             },
             receives: self.received_at.is_some_and(|at| now < at + memory),
-            // `sees_floods` expires in half the time of `receives`. For a flood that reached both trunks it must expire
-            // first, or the peer would wrongly be found unable to receive.
-            sees_floods: self.flooded_at.is_some_and(|at| now < at + memory / 2),
+            sees_floods: self.flooded_at.is_some(),
             has_lost_bpdus: intake.has_lost_bpdus,
+            is_unreached: intake.is_unreached && awaits_claims,
         };
         if self.hearings() == [Hearing::Yes; 2] {
             // The peer's last signal, and its word on this end's, are each some rounds old. A round without a report

@@ -382,11 +382,38 @@ fn r8_withdrawal_hold_down_doubles_and_ends_early_if_no_other_trunk_is_assigned(
 
 #[test]
 fn r8_claims_that_never_passed_between_the_trunks_are_no_evidence() {
-    let mut bench = Bench::edited(&[0, 1], 2, |text| text.replace("true", "false"));
-    (bench.traffic, bench.ports[1].fault) = (Some(frames(true)), Some(Fault::Dead));
+    for (traffic, fault) in [
+        (Some(frames(true)), None),
+        (Some(frames(false)), Some(Fault::Dead)),
+        (None, Some(Fault::Dead)),
+    ] {
+        let mut bench = Bench { traffic, ..without_signals() };
+        bench.ports[1].fault = fault;
+        bench.run(10 * SECOND);
+        assert_eq!((bench.blamed.len(), bench.problems().len()), (0, 0));
+        assert_eq!(bench.probers[0].continuity()[&trunk(0)], Continuity::default());
+    }
+}
+
+#[test]
+fn r8_trunk_that_has_missed_a_flood_and_all_else_is_withdrawn_until_it_receives() {
+    let mut bench = Bench { traffic: Some(frames(true)), ..without_signals() };
+    bench.ports[1].fault = Some(Fault::Dead);
+    bench.run(3 * SECOND);
+    // The new forwarder samples no floods.
+    bench.traffic = Some(frames(false));
+    bench.run(60 * SECOND);
+    assert_eq!((bench.is_withdrawn(1), bench.reasons()), (true, vec!["TRUNK_SILENT"]));
+
+    bench.ports[1].fault = None;
     bench.run(10 * SECOND);
-    assert_eq!((bench.blamed.len(), bench.problems().len()), (0, 0));
-    assert_eq!(bench.probers[0].continuity()[&trunk(0)], Continuity::default());
+    assert_eq!((bench.is_withdrawn(1), bench.problems().len()), (false, 0));
+    assert_eq!(bench.blamed, [trunk(1)].into());
+}
+
+/// A pair without trunk probes. The bench passes no claims.
+fn without_signals() -> Bench {
+    Bench::edited(&[0, 1], 2, |text| text.replace("true", "false"))
 }
 
 fn tree(hosts: &[usize]) -> Bench {
@@ -479,6 +506,7 @@ fn r8_stale_probes_and_reports_are_ignored() {
                 receives: true,
                 sees_floods: false,
                 has_lost_bpdus: false,
+                is_unreached: false,
             },
             is_withdrawn: false,
             signal: Signal::Probes,

@@ -52,6 +52,7 @@ const RARE: &[(Class, u64)] = &[
     (Class::Span, 447_319),
     (Class::Forming, 447_358),
     (Class::Ring, 447_439),
+    (Class::PortAndOther, 939_198),
 ];
 
 fn check(class: Class) {
