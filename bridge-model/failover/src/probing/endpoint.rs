@@ -253,7 +253,8 @@ impl Endpoint {
             lacking.contains(vid) || !(is_over || cleared.contains(vid))
         });
         lacking.retain(|vid| !self.lacking.contains_key(&vid));
-        if !lacking.is_empty() {
+        // A VLAN of a withdrawn endpoint is not in use, so its loss is no further failure that deserves a back-off.
+        if !lacking.is_empty() && self.withdrawal.is_none() {
             let hold_down = self.back_off.begin(now, timing);
             self.lacking.extend(lacking.iter().map(|vid| (vid, hold_down)));
         }

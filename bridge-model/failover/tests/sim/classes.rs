@@ -53,6 +53,7 @@ const RARE: &[(Class, u64)] = &[
     (Class::Forming, 447_358),
     (Class::Ring, 447_439),
     (Class::PortAndOther, 939_198),
+    (Class::Ring, 939_202),
 ];
 
 fn check(class: Class) {
