@@ -54,6 +54,7 @@ const RARE: &[(Class, u64)] = &[
     (Class::Ring, 447_439),
     (Class::PortAndOther, 939_198),
     (Class::Ring, 939_202),
+    (Class::RingThree, 939_234),
 ];
 
 fn check(class: Class) {

@@ -28,8 +28,11 @@ pub(crate) fn write_faults(plan: &mut Plan, seed: u64, random: &mut Random) {
         if is_guarded { Version::Rapid } else { random.pick(&[Version::Classic, Version::Rapid]) };
     let is_mstp = seed % 6 == 1 && version == Version::Rapid;
     let mut vendor = Random::new(seed);
+    // The standard fixes the edge delay at 3 s, which outlasts the link watchdog. A pseudowire counts in hello times,
+    // and these are half the usual 2 s here.
+    let edge_delay = if plan.layout == Layout::Ring { 3000 * MS } else { 3 * HELLO / 2 };
     let habits = Habits {
-        has_auto_edge: version == Version::Rapid && vendor.below(2) == 0,
+        edge_delay: (version == Version::Rapid && vendor.below(2) == 0).then_some(edge_delay),
         alternate_agrees: is_mstp || is_guarded || vendor.below(2) == 0,
         guard: is_guarded
             .then(|| vendor.pick(&[Guard::BridgeAssurance, Guard::Loop, Guard::SilentLoop])),
@@ -69,7 +72,7 @@ pub(crate) fn write_faults(plan: &mut Plan, seed: u64, random: &mut Random) {
     if let [Fault { kind: Kind::CableFrom(_) | Kind::CableTo(_), .. }] = plan.faults[..]
         && plan.layout == Layout::Ring
     {
-        plan.tree.as_mut().unwrap().habits.has_auto_edge = false;
+        plan.tree.as_mut().unwrap().habits.edge_delay = None;
     }
     // Without a witness, nobody takes over from a gateway that falls silent.
     if !plan.has(&[Kind::Crash, Kind::Pause]) && is_single && random.below(3) == 0 {

@@ -11,8 +11,6 @@ use crate::support::MS;
 pub(crate) const PORTS: usize = 3;
 pub(crate) const HELLO: u64 = 1000 * MS;
 pub(crate) const FORWARD_DELAY: u64 = 2000 * MS;
-/// The time without a BPDU after which a proposing port takes itself for an edge port.
-const EDGE_DELAY: u64 = 3 * HELLO / 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Version {
@@ -48,7 +46,8 @@ pub(crate) enum Guard {
 /// The behaviour of a rapid switch, where vendors or their defaults differ.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Habits {
-    pub(crate) has_auto_edge: bool,
+    /// With auto-edge, the time without a BPDU after which a proposing port takes itself for an edge port.
+    pub(crate) edge_delay: Option<u64>,
     /// An alternate port sends agreements, as the standard asks. Open vSwitch's does not.
     pub(crate) alternate_agrees: bool,
     pub(crate) guard: Option<Guard>,
@@ -320,8 +319,8 @@ impl Instance {
             }
         }
         let Port { state, since, received_at, is_guarded, .. } = self.ports[at];
-        let is_edge =
-            self.habits.has_auto_edge && at != DIRECT && now >= since.max(received_at) + EDGE_DELAY;
+        let is_edge = at != DIRECT
+            && self.habits.edge_delay.is_some_and(|delay| now >= since.max(received_at) + delay);
         if is_guarded {
             self.enter(now, at, State::Discarding);
         } else if is_rapid && role == Role::Root {
