@@ -221,12 +221,15 @@ impl Segment {
     }
 
     /// Ends the adoption of VIDs to which this host is now entitled, without a forwarding gap (rule CL6). A VID stays
-    /// adopted if it would otherwise need a lease while all siblings that carry it are absent.
+    /// adopted if it would otherwise need a lease while all siblings that carry it are absent, or one is starting.
     fn end_adoptions(&mut self, context: &Context<'_>) {
         if self.adopted.is_empty() {
             return;
         }
-        let needless = self.entitled.difference(&self.leased_alone(context));
+        let needless = self
+            .entitled
+            .difference(&self.leased_alone(context))
+            .difference(&self.leased_beside_a_start(context));
         let mut unsafe_vids = self.carried_by(context, |presence| presence == Presence::Legacy);
         // A sibling with a lease reopens its VIDs when this host has been silent for the hold time.
         let recently = context.now.saturating_sub(context.hold_time() / 2);
@@ -250,6 +253,18 @@ impl Segment {
         }
         let vids = if context.is_alone { &self.layout.own.carried } else { &self.layout.shared };
         vids.difference(&self.carried_by(context, |presence| presence != Presence::Absent))
+    }
+
+    /// The VIDs of siblings that are still listening. After a quick restart this host's lease may rest on their last run,
+    /// and the new one renews it only when it has the assignment.
+    fn leased_beside_a_start(&self, context: &Context<'_>) -> VlanSet {
+        let is_starting = |run: &Peer| {
+            let flags = run.claim.flags;
+            run.is_live(context.now) && flags.is_listening && !flags.has_resigned
+        };
+        let siblings = self.layout.siblings.iter().filter(|_| context.standing != Standing::Static);
+        let starting = siblings.filter(|(host, _)| self.runs_of(host).any(is_starting));
+        starting.fold(VlanSet::default(), |all, (_, share)| all.union(&share.carried))
     }
 
     /// Returns the VIDs that this host should adopt (rules CL4, CL5 and CL8).

@@ -55,6 +55,7 @@ const RARE: &[(Class, u64)] = &[
     (Class::PortAndOther, 939_198),
     (Class::Ring, 939_202),
     (Class::RingThree, 939_234),
+    (Class::WitnessDown, 82_204),
 ];
 
 fn check(class: Class) {
