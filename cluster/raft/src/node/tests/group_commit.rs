@@ -99,12 +99,14 @@ async fn leader_with_hung_disk_is_replaced_despite_ongoing_reads() {
             tokio::time::sleep(timing.heartbeat).await;
         }
     };
-    let write =
-        tokio::time::timeout(timing.heartbeat, node.propose(new_bridge("b"), author(), None));
-    let (written, replaced) =
-        tokio::join!(write, tokio::time::timeout(timing.request_timeout, reads));
+    // Only a write shows that the disk hangs, so it must not be dropped before it has reached the log.
+    let is_replaced = tokio::select! {
+        biased;
+        replaced = tokio::time::timeout(timing.request_timeout, reads) => replaced.is_ok(),
+        Ok(_) = node.propose(new_bridge("b"), author(), None) => false,
+    };
     lab.disks[&old].hold_syncs(false);
 
-    assert!(written.is_err() && replaced.is_ok());
+    assert!(is_replaced);
     lab.stop().await;
 }
