@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use wire::bpdu::{TreeVector, Version};
+use wire::bpdu::{PortFlags, TreeVector, Version};
 
 use crate::switch_port::{Message, SwitchPort, TreeId};
 
@@ -40,9 +40,9 @@ struct Instance {
     /// The near port has claimed the designated role, if only in an MST instance, and has been sent no better BPDU since.
     /// A cut does not change that.
     is_near_designated: bool,
-    /// By side: the last BPDU that claimed the designated role.
-    designated: [Option<Duration>; 2],
-    /// Since when both sides claim that role.
+    /// By side: the last BPDU that claimed the designated role, if only in an MST instance.
+    designated: [Option<(Duration, PortFlags)>; 2],
+    /// Since when both sides claim that role in the same tree.
     contested_since: Option<Duration>,
 }
 
@@ -105,15 +105,21 @@ impl Tree {
         }
         if vector.is_designated() {
             self.speaker = side;
-            self.record_designated(now, side, *tree);
+        }
+        if vector.flags.designated != 0 {
+            self.record_designated(now, side, *tree, vector.flags);
         }
     }
 
-    fn record_designated(&mut self, now: Duration, side: Side, tree: TreeId) {
+    fn record_designated(&mut self, now: Duration, side: Side, tree: TreeId, flags: PortFlags) {
         let Instance { designated, contested_since, .. } = self.instances.entry(tree).or_default();
-        designated[side as usize] = Some(now);
-        let both_at =
-            designated[0].min(designated[1]).filter(|at| now < *at + self.hello_time * 3 / 2);
+        designated[side as usize] = Some((now, flags));
+        let both_at = match *designated {
+            [Some((near_at, near)), Some((far_at, far))] if are_rivals(near, far) => {
+                Some(near_at.min(far_at)).filter(|at| now < *at + self.hello_time * 3 / 2)
+            }
+            _ => None,
+        };
         *contested_since = both_at.map(|_| contested_since.unwrap_or(now));
         // A rapid tree settles roles at once, and opens a port that hears nothing after 3 s, as an edge port.
         let settling =
@@ -168,6 +174,12 @@ impl Tree {
     }
 }
 
+/// Whether two ports claim the designated role in one tree. MST records pair up only if their counts are equal.
+const fn are_rivals(one: PortFlags, other: PortFlags) -> bool {
+    let comparable = if one.trees == other.trees { one.trees } else { 1 };
+    one.designated & other.designated & comparable != 0
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -193,6 +205,23 @@ mod tests {
             tree.record_delivery(2 * SECOND, &Frame::mst(1, [FORWARDING; 2]).message());
 
             assert_eq!(tree.is_deaf(20 * SECOND), is_deaf);
+        }
+    }
+
+    #[test]
+    fn ports_dispute_only_a_tree_in_which_both_are_designated() {
+        for (near, far, is_disputed) in [
+            ([FORWARDING, DISCARDING], [ALTERNATE, FORWARDING], true),
+            ([FORWARDING, ALTERNATE], [DISCARDING, FORWARDING], true),
+            ([FORWARDING, ALTERNATE], [ALTERNATE, FORWARDING], false),
+        ] {
+            let mut tree = Tree::new();
+            for now in [10 * SECOND, 12 * SECOND] {
+                tree.record_near(now, &Frame::mst(1, near).message());
+                tree.record_delivery(now, &Frame::mst(2, far).message());
+            }
+
+            assert_eq!(tree.is_disputed(Duration::ZERO), is_disputed, "{near:?}, {far:?}");
         }
     }
 

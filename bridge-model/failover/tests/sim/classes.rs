@@ -56,6 +56,7 @@ const RARE: &[(Class, u64)] = &[
     (Class::Ring, 939_202),
     (Class::RingThree, 939_234),
     (Class::WitnessDown, 82_204),
+    (Class::Span, 428_347),
 ];
 
 fn check(class: Class) {
