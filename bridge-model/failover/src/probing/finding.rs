@@ -43,6 +43,10 @@ impl Finding {
         Some(match (here.hearing, there.hearing) {
             _ if here.is_unreached && there.sees_floods => Self::Here(Fault::Dead),
             _ if there.is_unreached && here.sees_floods => Self::There(Fault::Dead),
+            // Switches may filter claims, and unicast is not due at both trunks.
+            _ if here.is_unreached && there.receives || there.is_unreached && here.receives => {
+                Self::Unclear(Direction::Both)
+            }
             (Hearing::Unsure, _) | (_, Hearing::Unsure) => return None,
             (Hearing::Yes, Hearing::Yes) => Self::Passing,
             (Hearing::Yes, Hearing::No) if there.receives => Self::Here(Fault::Mute),

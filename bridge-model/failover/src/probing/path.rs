@@ -327,7 +327,7 @@ impl Session {
     }
 
     fn note_reception(&mut self, now: Duration) {
-        if self.missed >= Some(DOUBTFUL) {
+        if self.missed >= Some(DOUBTFUL) || self.report.evidence.is_unreached {
             self.received_at = Some(now);
         }
     }

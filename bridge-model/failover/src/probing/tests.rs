@@ -382,17 +382,26 @@ fn r8_withdrawal_hold_down_doubles_and_ends_early_if_no_other_trunk_is_assigned(
 
 #[test]
 fn r8_claims_that_never_passed_between_the_trunks_are_no_evidence() {
-    for (traffic, fault) in [
-        (Some(frames(true)), None),
-        (Some(frames(false)), Some(Fault::Dead)),
-        (None, Some(Fault::Dead)),
-    ] {
+    for (traffic, fault) in [(Some(frames(true)), None), (None, Some(Fault::Dead))] {
         let mut bench = Bench { traffic, ..without_signals() };
         bench.ports[1].fault = fault;
         bench.run(10 * SECOND);
         assert_eq!((bench.blamed.len(), bench.problems().len()), (0, 0));
         assert_eq!(bench.probers[0].continuity()[&trunk(0)], Continuity::default());
     }
+}
+
+#[test]
+fn r8_trunk_that_receives_nothing_beside_a_busy_one_is_doubted_until_it_receives() {
+    let mut bench = Bench { traffic: Some(frames(false)), ..without_signals() };
+    bench.ports[1].fault = Some(Fault::Dead);
+    bench.run(10 * SECOND);
+    assert_eq!(bench.reasons(), ["TRUNK_PROBES_LOST"; 2]);
+    assert!(!bench.probers[1].continuity()[&trunk(1)].doubtful.is_empty());
+
+    bench.ports[1].fault = None;
+    bench.run(10 * SECOND);
+    assert_eq!((bench.blamed.len(), bench.problems().len()), (0, 0));
 }
 
 #[test]

@@ -57,6 +57,7 @@ const RARE: &[(Class, u64)] = &[
     (Class::RingThree, 939_234),
     (Class::WitnessDown, 82_204),
     (Class::Span, 428_347),
+    (Class::PortAndOther, 428_310),
 ];
 
 fn check(class: Class) {
