@@ -58,6 +58,7 @@ const RARE: &[(Class, u64)] = &[
     (Class::WitnessDown, 82_204),
     (Class::Span, 428_347),
     (Class::PortAndOther, 428_310),
+    (Class::SpanThree, 428_311),
 ];
 
 fn check(class: Class) {

@@ -116,7 +116,8 @@ impl World {
         let has_failed = |one| {
             self.forwards(one, vlan) && !self.has_underlay(one) && self.failure(one, true).is_some()
         };
-        let could_replace = |one| self.has_path(one, vlan) && !self.is_drained(one);
+        let could_replace =
+            |one| self.has_path(one, vlan) && self.reaches_a_switch(one) && !self.is_drained(one);
         (
             !gateways().any(could_replace) && gateways().any(has_failed),
             "the last gateway in service still serves its own VMs, and is FAILED for its tunnels",

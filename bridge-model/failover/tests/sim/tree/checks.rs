@@ -62,11 +62,14 @@ impl World {
             || self.plan.layout == Layout::Span && (0..2).all(is_end)
     }
 
+    /// Whether a gateway has a working cable to a switch of the tree. True in the layouts without a tree.
+    pub(crate) fn reaches_a_switch(&self, host: usize) -> bool {
+        self.plan.tree.is_none() || (0..2).any(|switch| self.cable_works(switch, host))
+    }
+
     fn overlay_has_a_path(&self) -> bool {
         (0..2).any(|host| {
-            (0..2).any(|switch| self.cable_works(switch, host))
-                && self.has_underlay(host)
-                && !self.is_drained(host)
+            self.reaches_a_switch(host) && self.has_underlay(host) && !self.is_drained(host)
         })
     }
 
