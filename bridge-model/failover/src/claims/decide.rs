@@ -274,8 +274,9 @@ impl Segment {
             if !(peer.is_member() && peer.is_live(context.now)) {
                 taken.add(&peer.claimed());
             } else if !peer.claim.flags.has_resigned {
-                taken
-                    .add(&peer.claimed().difference(&self.withdrawn_by(context, &peer.claim.host)));
+                // A request ends a withdrawal, sooner than the peer's next report can.
+                let withdrawn = self.withdrawn_by(context, &peer.claim.host);
+                taken.add(&peer.forwarded().difference(&withdrawn).union(&peer.requested()));
             }
         }
         let cannot_confirm = |presence| matches!(presence, Presence::Unknown | Presence::Legacy);

@@ -59,6 +59,7 @@ const RARE: &[(Class, u64)] = &[
     (Class::Span, 428_347),
     (Class::PortAndOther, 428_310),
     (Class::SpanThree, 428_311),
+    (Class::Ring, 88_012),
 ];
 
 fn check(class: Class) {
