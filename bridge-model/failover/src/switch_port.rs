@@ -149,7 +149,7 @@ impl TreePort {
 #[derive(Debug, Default)]
 pub(crate) struct SwitchPort {
     trees: BTreeMap<TreeId, TreePort>,
-    /// The [closed](Self::closed) VLANs at the last [`Self::take_opened`].
+    /// The VLANs that may have been closed at the last [`Self::take_opened`].
     were_closed: VlanSet,
     /// When the last BPDU of any tree ages out, and when one last came after that.
     expires: Duration,
@@ -210,9 +210,9 @@ impl SwitchPort {
         }
     }
 
-    /// Whether a VLAN has ceased to be closed, or a silent cable has returned, since the last call.
+    /// Whether a VLAN or an MST instance has ceased to be closed, or a silent cable has returned, since the last call.
     pub(crate) fn take_opened(&mut self, now: Duration) -> bool {
-        let closed = self.closed(now);
+        let closed = self.vlans(|port| port.closed_since(now).is_some());
         let opened = std::mem::replace(&mut self.were_closed, closed).difference(&self.were_closed);
         std::mem::take(&mut self.has_returned) || !opened.is_empty()
     }

@@ -167,6 +167,16 @@ fn each_forwarding_tree_opens_once_when_a_silent_cable_returns() {
     assert_eq!([opens(9, 1, 10), opens(0, 1, 20), opens(0, 1, 10)], [true, true, false]);
 }
 
+#[test]
+fn port_opens_in_one_mst_instance_while_it_forwards_in_another() {
+    let mut bench = Bench::default();
+    let opens = [ALTERNATE, DISCARDING, FORWARDING, FORWARDING].map(|common| {
+        bench.run(2, &[Sends(Frame::mst(1, [common, FORWARDING])), Data]);
+        bench.port.take_opened(bench.now)
+    });
+    assert_eq!(opens, [false, false, true, false]);
+}
+
 fn blocked_classic_port() -> Bench {
     let mut bench = Bench::default();
     assert_eq!(bench.run(1, &[Sends(Frame::classic(2)), Data]), "open");

@@ -60,6 +60,7 @@ const RARE: &[(Class, u64)] = &[
     (Class::PortAndOther, 428_310),
     (Class::SpanThree, 428_311),
     (Class::Ring, 88_012),
+    (Class::Span, 88_039),
 ];
 
 fn check(class: Class) {
