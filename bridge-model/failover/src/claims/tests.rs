@@ -7,6 +7,7 @@ use bridge_model::topology::Topology;
 use bridge_model::types::MacAddr;
 
 use super::*;
+use crate::host::HostFault;
 
 const STEP: Duration = Duration::from_millis(10);
 const ALL: usize = 8;
@@ -397,6 +398,26 @@ fn cl5_sibling_of_another_cluster_is_not_silent_while_it_is_heard_on_the_trunk()
     net.nodes.remove(&2);
     net.run(2);
     assert_eq!(net.counts(), [ALL]);
+}
+
+#[test]
+fn cl8_vlan_returns_on_request_although_the_adopter_still_takes_it_for_withdrawn() {
+    for (owner, adopter) in [(1, 2), (2, 1)] {
+        let mut net = Net::pair("");
+        net.lease(owner, Some(VlanSet::all()));
+        net.lease(adopter, Some(VlanSet::default()));
+        let fault = HostFault { withdrawn: VlanId::all().take(1).collect(), silence: None };
+        let faults = Faults::from([((name("gw"), name(&format!("gw-{owner}"))), fault)]);
+        for number in [owner, adopter] {
+            net.change(number, |node| node.facts.trunk_faults = faults.clone());
+        }
+        net.run(2);
+        assert_eq!(net.nodes[&adopter].open().len(), 1);
+
+        net.change(owner, |node| node.facts.trunk_faults.clear());
+        net.run(1);
+        assert_eq!(net.nodes[&owner].open().len(), ALL);
+    }
 }
 
 #[test]
