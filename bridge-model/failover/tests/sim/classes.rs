@@ -59,8 +59,9 @@ const RARE: &[(Class, u64)] = &[
     (Class::Span, 428_347),
     (Class::PortAndOther, 428_310),
     (Class::SpanThree, 428_311),
-    (Class::Ring, 88_012),
     (Class::Span, 88_039),
+    (Class::Ring, 1_000_295),
+    (Class::Ring, 1_000_345),
 ];
 
 fn check(class: Class) {

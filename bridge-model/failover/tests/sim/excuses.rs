@@ -4,6 +4,7 @@ use bridge_model::assignment::Generation;
 
 use crate::cluster::ORIGINAL;
 use crate::faults::{Class, Expectation, Fault, Kind, OF_A_PORT, SILENT};
+use crate::gaps::Bound;
 use crate::site::{Arbitration, Layout, VOTERS};
 use crate::world::World;
 
@@ -136,6 +137,13 @@ impl World {
                 "no other trunk can miss its frames, and status warns of a pseudowire without LACP",
             ),
         ])
+    }
+
+    /// Why a VLAN may lose frames long after the last fault.
+    pub(crate) fn hand_back_excuse(&self) -> Excuse {
+        let gap = self.plan.scaled(Bound::HandOver.ms());
+        let is_returning = self.restored_at.is_some_and(|at| self.now < at + gap);
+        is_returning.then_some("a VLAN that returns to its trunk closes on the adopter first")
     }
 
     pub(crate) fn is_probed(&self) -> bool {

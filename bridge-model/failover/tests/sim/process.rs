@@ -96,6 +96,8 @@ pub(crate) enum Output {
     Bpdu(InterfaceId, Vec<u8>),
     /// Trunk probes have withdrawn the host's trunk.
     Withdrawn,
+    /// The withdrawal of a single VLAN has ended, so the host asks it back.
+    Restored,
     /// A topology change has flushed the MACs on the host's trunks, so MAC sync withdraws them.
     Flushed,
     Vm(Frame),

@@ -9,6 +9,7 @@ use failover::claims::Cause;
 use failover::coverage::{
     self, Coverage, Evidence, FRESH, HOLD, LegState, MemberReport, Monitor, Observer, VlanState,
 };
+use failover::probing::{Outcome, Problem};
 
 use crate::checks::Verdict;
 use crate::cluster::ORIGINAL;
@@ -34,6 +35,8 @@ pub(crate) struct Status {
 pub(crate) struct Untruth {
     /// When all members were last right.
     true_at: u64,
+    /// When a trunk that works again was last in its hold-down.
+    held_at: Option<u64>,
     violation: Option<String>,
 }
 
@@ -73,6 +76,14 @@ impl World {
                 self.evaluate_coverage(host);
             }
         }
+        let is_held = |host| {
+            let problems = self.data_plane(host).map(|it| it.watch.machine.prober().problems());
+            let mut problems = problems.into_iter().flatten();
+            problems.any(|(_, it)| matches!(it, Problem::Silent { outcome: Outcome::Held(_), .. }))
+        };
+        if self.plan.layout.gateways().any(is_held) {
+            self.untruth.held_at = Some(self.now);
+        }
         self.at(self.now + INTERVAL, SimEvent::Status);
         if self.plan.tree.is_none() {
             self.judge_status();
@@ -91,6 +102,11 @@ impl World {
         if self.now > since + self.plan.longest_gap(since, self.now) + self.status_delay() {
             self.untruth.violation.get_or_insert_with(|| format!("from {} ms: {what}", since / MS));
         }
+    }
+
+    /// Whether status may still tell of a trunk's hold-down, which grows with each withdrawal.
+    pub(crate) fn may_show_hold_down(&self) -> bool {
+        self.untruth.held_at.is_some_and(|at| self.now < at + self.status_delay())
     }
 
     /// The time that status may lag behind what the gateways know.

@@ -199,6 +199,10 @@ impl DataPlane {
         if let Some(Withdrawn { trunks, vids }) = withdrawn {
             io.outputs.push(Output::Note(format!("withdraws {trunks:?}, {vids:?}")));
             io.outputs.extend((trunks.len() + vids.len() > 0).then_some(Output::Withdrawn));
+            let is_restored = self.view.withdrawn_vids.iter().any(|(trunk, before)| {
+                vids.get(trunk).is_none_or(|still| !before.difference(still).is_empty())
+            });
+            io.outputs.extend(is_restored.then_some(Output::Restored));
             (self.view.withdrawn_trunks, self.view.withdrawn_vids) = (trunks, vids);
             self.report_links(io);
         }

@@ -103,6 +103,8 @@ pub(crate) struct World {
     pub(crate) takeovers: Vec<(usize, Takeover)>,
     /// Each host whose trunk was withdrawn by trunk probes.
     pub(crate) withdrawals: Vec<usize>,
+    /// When the withdrawal of a single VLAN last ended.
+    pub(crate) restored_at: Option<u64>,
 
     pub(crate) trace: Vec<(u64, String)>,
 }
@@ -144,6 +146,7 @@ impl World {
             untruth: Untruth::default(),
             takeovers: Vec::new(),
             withdrawals: Vec::new(),
+            restored_at: None,
 
             trace: Vec::new(),
         };
@@ -369,6 +372,7 @@ impl World {
             }
             Output::Probe(_, probe) => self.flood_probe(host, probe),
             Output::Withdrawn => self.withdrawals.push(host),
+            Output::Restored => self.restored_at = Some(self.now),
             Output::Flushed => self.withdraw_looped_macs(host),
             Output::Tunnel(to, mark, frame) => self.tunnel(host, to, mark, frame),
             Output::Vm(frame) => self.ledger.arrive(host, frame),

@@ -126,7 +126,9 @@ fn status_is_true(world: &mut World, vlan: usize) -> Verdict {
                 // The evidence for an interconnect can outlast the run.
                 let was_interconnect =
                     verdict.legs.iter().any(|leg| leg.state == LegState::Interconnecting);
-                let is_redundant = is_whole && world.plan.arbitration == Arbitration::Majority;
+                let is_redundant = is_whole
+                    && world.plan.arbitration == Arbitration::Majority
+                    && !world.may_show_hold_down();
                 reached > 0 && (was_interconnect || !is_redundant)
             }
             VlanState::Unknown => !is_whole,
@@ -179,10 +181,11 @@ fn check_period(world: &mut World, period: std::ops::Range<u64>, status_from: u6
         no_frame_loops_or_arrives_twice(world)?;
         for vlan in 0..2 {
             if world.tree_excuse(vlan).is_none() {
-                traffic_passes(world, vlan)?;
+                let mut verdict = traffic_passes(world, vlan);
                 if world.now >= status_from && !world.last_gateway_has_failed(vlan).0 {
-                    status_is_true(world, vlan)?;
+                    verdict = verdict.and_then(|()| status_is_true(world, vlan));
                 }
+                verdict.or_else(|violation| world.hand_back_excuse().map(drop).ok_or(violation))?;
             }
         }
     }
