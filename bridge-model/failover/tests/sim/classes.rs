@@ -60,7 +60,7 @@ const RARE: &[(Class, u64)] = &[
     (Class::PortAndOther, 428_310),
     (Class::SpanThree, 428_311),
     (Class::Span, 88_039),
-    (Class::Ring, 1_000_295),
+    (Class::Ring, 2_000_356),
     (Class::Ring, 1_000_345),
 ];
 

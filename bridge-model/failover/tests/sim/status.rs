@@ -9,7 +9,6 @@ use failover::claims::Cause;
 use failover::coverage::{
     self, Coverage, Evidence, FRESH, HOLD, LegState, MemberReport, Monitor, Observer, VlanState,
 };
-use failover::probing::{Outcome, Problem};
 
 use crate::checks::Verdict;
 use crate::cluster::ORIGINAL;
@@ -35,8 +34,8 @@ pub(crate) struct Status {
 pub(crate) struct Untruth {
     /// When all members were last right.
     true_at: u64,
-    /// When a trunk that works again was last in its hold-down.
-    held_at: Option<u64>,
+    /// When a trunk or VLAN was last withdrawn.
+    withdrawn_at: Option<u64>,
     violation: Option<String>,
 }
 
@@ -76,13 +75,9 @@ impl World {
                 self.evaluate_coverage(host);
             }
         }
-        let is_held = |host| {
-            let problems = self.data_plane(host).map(|it| it.watch.machine.prober().problems());
-            let mut problems = problems.into_iter().flatten();
-            problems.any(|(_, it)| matches!(it, Problem::Silent { outcome: Outcome::Held(_), .. }))
-        };
-        if self.plan.layout.gateways().any(is_held) {
-            self.untruth.held_at = Some(self.now);
+        let mut views = (0..HOSTS).filter_map(|host| Some(&self.data_plane(host)?.view));
+        if views.any(|view| view.withdrawn_trunks.len() + view.withdrawn_vids.len() > 0) {
+            self.untruth.withdrawn_at = Some(self.now);
         }
         self.at(self.now + INTERVAL, SimEvent::Status);
         if self.plan.tree.is_none() {
@@ -104,9 +99,9 @@ impl World {
         }
     }
 
-    /// Whether status may still tell of a trunk's hold-down, which grows with each withdrawal.
-    pub(crate) fn may_show_hold_down(&self) -> bool {
-        self.untruth.held_at.is_some_and(|at| self.now < at + self.status_delay())
+    /// Whether status may still tell of a withdrawal, which outlasts its fault by the hold-down.
+    pub(crate) fn may_show_withdrawal(&self) -> bool {
+        self.untruth.withdrawn_at.is_some_and(|at| self.now < at + self.status_delay())
     }
 
     /// The time that status may lag behind what the gateways know.

@@ -17,6 +17,8 @@ use crate::world::World;
 /// The host that has only VMs.
 pub(super) const COMPUTE: usize = HOSTS - 1;
 const LOCATIONS: [usize; 3] = [SERVERS[0], SERVERS[1], COMPUTE];
+/// In milliseconds, on the default timers.
+const LONGEST_HOLD_DOWN: u64 = 64_000;
 
 impl World {
     fn speak(&mut self, vlan: usize, source: u8, destination: u8) {
@@ -46,6 +48,10 @@ impl World {
         let sent = first..self.ledger.0.len();
         self.run_until(self.now + 2 * MS);
         self.ledger.0[sent].iter().find(|one| !has_arrived(self, one)).map(describe)
+    }
+
+    fn is_whole(&self) -> bool {
+        self.hosts.iter().all(|host| host.faults.is_empty())
     }
 
     fn cable_works(&self, switch: usize, port: usize) -> bool {
@@ -109,7 +115,7 @@ pub(super) fn traffic_passes(world: &mut World, vlan: usize) -> Verdict {
 fn status_is_true(world: &mut World, vlan: usize) -> Verdict {
     let reached = SERVERS.iter().filter(|at| world.loss(vlan, [**at, COMPUTE]).is_none()).count();
     let attached = (0..2).filter(|at| (0..2).any(|host| world.is_plugged(*at, host))).count();
-    let is_whole = world.hosts.iter().all(|host| host.faults.is_empty());
+    let is_whole = world.is_whole();
     let is_open = |switch, port| world.switches.state(switch, port, vlan) == State::Forwarding;
     let is_interconnect = world.plan.layout == Layout::Span
         && (0..2).all(|at| is_open(at, at))
@@ -128,7 +134,7 @@ fn status_is_true(world: &mut World, vlan: usize) -> Verdict {
                     verdict.legs.iter().any(|leg| leg.state == LegState::Interconnecting);
                 let is_redundant = is_whole
                     && world.plan.arbitration == Arbitration::Majority
-                    && !world.may_show_hold_down();
+                    && !world.may_show_withdrawal();
                 reached > 0 && (was_interconnect || !is_redundant)
             }
             VlanState::Unknown => !is_whole,
@@ -195,6 +201,21 @@ fn check_period(world: &mut World, period: std::ops::Range<u64>, status_from: u6
     Ok(())
 }
 
+/// Checks that a site without faults gets back all that was withdrawn, and that status then says so.
+fn withdrawals_end(world: &mut World) -> Verdict {
+    if !(world.is_whole() && world.may_show_withdrawal()) {
+        return Ok(());
+    }
+    let limit = world.now + world.plan.scaled(LONGEST_HOLD_DOWN);
+    while world.may_show_withdrawal() {
+        if world.now > limit {
+            return Err("stuck: a withdrawal outlasts its hold-down".to_owned());
+        }
+        world.run_until(world.now + HELLO);
+    }
+    check_period(world, world.now..world.now + HELLO, 0)
+}
+
 fn check(class: Class) {
     run_seeds(class, 2, |world, _| {
         let (first, limit) = (world.plan.faults[0], world.plan.tree_limit());
@@ -214,7 +235,8 @@ fn check(class: Class) {
         } else {
             settled += limit;
         }
-        check_period(world, settled..settled + 3 * HELLO, settled + 2 * HELLO)
+        check_period(world, settled..settled + 3 * HELLO, settled + 2 * HELLO)?;
+        withdrawals_end(world)
     });
 }
 
