@@ -148,12 +148,14 @@ impl Learner {
     /// is announced again.
     pub fn remove_unannounced(&mut self, fid: Fid, mac: IndividualMac, bridge_port: BridgePortId) {
         let mac = mac.get().to_u64();
-        if self.announced.bridge_port(fid, mac).is_none() {
-            self.remove_at(fid, mac, bridge_port);
+        if self.announced.bridge_port(fid, mac).is_none() && self.remove_at(fid, mac, bridge_port) {
+            // This host may have announced the MAC meanwhile, as the segment's new forwarder.
+            self.journal.record(fid, mac, None);
         }
     }
 
-    pub(super) fn remove_at(&mut self, fid: Fid, mac: u64, bridge_port: BridgePortId) {
+    /// Removes a MAC's learned entry if it is on `bridge_port`. Returns whether it was.
+    pub(super) fn remove_at(&mut self, fid: Fid, mac: u64, bridge_port: BridgePortId) -> bool {
         if self
             .writer
             .get(fid, mac)
@@ -162,7 +164,9 @@ impl Learner {
         {
             self.recorder.record_removed(self.image.as_deref(), &entry, Step::Withdrawn);
             self.journal.touch(fid, mac);
+            return true;
         }
+        false
     }
 
     /// Reinstalls announced MACs after a conflicting entry was removed: a static entry, or one that aged out on another

@@ -1,6 +1,6 @@
-//! Reconciles the registry with the whole MAC table: at startup, after the registry is replaced, and after lost
-//! changes. It works in chunks, because scanning a large table would delay remote announcements and may outlast an
-//! image.
+//! Reconciles the registry with the whole MAC table: at startup, after the registry is replaced, after lost changes
+//! and after a takeover. It works in chunks, because scanning a large table would delay remote announcements and may
+//! outlast an image.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -12,7 +12,7 @@ use fwd::{AnnounceResult as Told, Change, Learner};
 use parking_lot::MutexGuard;
 
 use super::comparison::Comparison;
-use super::ports::UsedPorts;
+use super::ports::{UsedPorts, has_gained_segment};
 use super::routes::{Route, Routes};
 use super::withdrawals::{HeldWithdrawals, Withdrawal};
 use super::{Exchange, JOURNAL};
@@ -50,6 +50,8 @@ pub(super) struct MacSync<E> {
     /// The full comparison of registry and table, if one is in progress.
     comparison: Option<Comparison>,
     held: HeldWithdrawals,
+    /// Whether MACs that no host announces may now be behind this host's trunks.
+    has_inherited_macs: bool,
     /// Registry domains with MACs that had no bridge port.
     unresolved: BTreeSet<DomainId>,
     /// Registry domains with MACs that a limit refused. They are replayed when the site changes.
@@ -76,6 +78,7 @@ impl<E: Exchange> MacSync<E> {
             hosts: Members::default(),
             comparison: Some(Comparison::default()),
             held: HeldWithdrawals::default(),
+            has_inherited_macs: false,
             unresolved: BTreeSet::new(),
             over_limit: BTreeSet::new(),
             refused: 0,
@@ -96,6 +99,7 @@ impl<E: Exchange> MacSync<E> {
         }
         self.follow_site(is_check_due);
         let released = self.release_withdrawals();
+        self.announce_inherited();
         let sent = self.send();
         let applied = self.apply();
         released || sent || applied
@@ -147,6 +151,7 @@ impl<E: Exchange> MacSync<E> {
         if is_same && !retries {
             return;
         }
+        self.has_inherited_macs |= has_gained_segment(self.routes.site(), &site);
         let gone = self.ports.follow(&site);
         let hosts = self.hosts.clone();
         let mut replay = std::mem::take(&mut self.unresolved);
@@ -291,13 +296,21 @@ impl<E: Exchange> MacSync<E> {
             if let Some(fid) = self.routes.fid(due.domain_id).filter(|_| !stays) {
                 learning.learner.remove_unannounced(fid, due.mac, due.segment);
             }
-            // The MACs that stay may now be behind this host's trunk, and need announcing.
-            if is_from_takeover && !self.held.is_from_takeover() {
-                self.comparison = Some(Comparison::default());
-            }
+            self.has_inherited_macs |= stays;
         }
         MutexGuard::unlock_fair(learning);
         released > 0
+    }
+
+    /// Starts a comparison once a takeover is over. Frames cause no learn event for the MACs that the new forwarder
+    /// already has on the segment.
+    fn announce_inherited(&mut self) {
+        if self.has_inherited_macs
+            && !self.held.is_from_takeover()
+            && !self.shared.learning.lock().learner.live().takeover_monitor().is_active()
+        {
+            (self.comparison, self.has_inherited_macs) = (Some(Comparison::default()), false);
+        }
     }
 
     fn report_refused(&mut self, now: Duration) {

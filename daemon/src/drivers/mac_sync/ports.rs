@@ -23,6 +23,20 @@ fn ports_of(site: &SiteView, fid: usize) -> impl Iterator<Item = usize> {
     })
 }
 
+/// Whether a bridge port that led into a tunnel is now on a port of this host. Only a segment keeps its ID, and so its
+/// MACs, across such a change.
+pub(super) fn has_gained_segment(old: &SiteView, new: &SiteView) -> bool {
+    new.tables.fids.changed(&old.tables.fids).any(|fid| {
+        let [before, after] = [old, new].map(|site| {
+            site.tables.fids.get(fid).into_iter().flat_map(|table| &table.bridge_ports)
+        });
+        before.zip(after).any(|(before, after)| {
+            matches!(before.route, BridgePortRoute::Tunnel { .. })
+                && matches!(after.route, BridgePortRoute::Port { .. })
+        })
+    })
+}
+
 impl UsedPorts {
     pub(super) fn new(site: Arc<SiteView>) -> Self {
         let mut uses = BTreeMap::new();

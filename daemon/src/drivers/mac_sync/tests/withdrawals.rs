@@ -34,6 +34,15 @@ impl World {
         self.settle();
     }
 
+    fn learn_behind_trunk(&mut self) {
+        let segment =
+            self.shared.site().topology.vlan_links.keys().map(BridgePortKey::segment).next();
+        let (fid, bridge_port) = self.bridge_port("blue", &segment.unwrap());
+        self.events.push(LearnEvent { mac: SERVER, fid, bridge_port, moved_from: None }).unwrap();
+        self.shared.learning.lock().learner.poll(NOW);
+        self.settle();
+    }
+
     fn withdraw(&mut self) {
         self.forget_there(SERVER);
         self.settle();
@@ -74,6 +83,27 @@ fn mac_withdrawn_at_the_end_of_an_earlier_watch_survives_the_next_takeover() {
     assert_eq!(world.at(SERVER).as_deref(), Some("ta"));
 }
 
+/// The MAC's frames match the entry that is left, so it is never learned again.
+#[test]
+fn mac_that_the_interim_forwarder_never_announced_is_announced_when_the_vlan_returns() {
+    let mut world = World::new(&site(&[HERE_TRUNK, THERE_TRUNK]));
+    world.learn_behind_trunk();
+    world.watch_takeover(&site(&[THERE_TRUNK, HERE_TRUNK]));
+    assert_eq!((world.at(SERVER), world.announced()), (Some(peer()), 0));
+    world.watch_takeover(&site(&[HERE_TRUNK, THERE_TRUNK]));
+    assert_eq!((world.at(SERVER).as_deref(), world.announced()), (Some("ta"), 1));
+}
+
+#[test]
+fn mac_that_a_held_withdrawal_removes_from_the_new_forwarder_is_no_longer_announced() {
+    let mut world = World::with_standby_trunk();
+    world.withdraw();
+    world.reconfigure(&site(&[HERE_TRUNK, THERE_TRUNK]));
+    world.settle();
+    world.pass_hold_time();
+    assert_eq!((world.at(SERVER), world.announced()), (None, 0));
+}
+
 #[test]
 fn withdrawn_mac_is_removed_after_the_hold_time_if_the_forwarder_stays() {
     for has_watch in [false, true] {
@@ -105,11 +135,7 @@ fn mac_that_moves_from_a_remote_vm_to_the_local_trunk_stays_there() {
     let mut world = World::new(&site(&[HERE_TRUNK, THERE_TRUNK]));
     world.learn_there(SERVER);
     world.settle();
-    let segment = world.shared.site().topology.vlan_links.keys().map(BridgePortKey::segment).next();
-    let (fid, bridge_port) = world.bridge_port("blue", &segment.unwrap());
-    world.events.push(LearnEvent { mac: SERVER, fid, bridge_port, moved_from: None }).unwrap();
-    world.shared.learning.lock().learner.poll(NOW);
-    world.settle();
+    world.learn_behind_trunk();
     world.pass_hold_time();
     assert_eq!((world.at(SERVER).as_deref(), world.announced()), (Some("ta"), 1));
 }
