@@ -392,6 +392,24 @@ fn r8_claims_that_never_passed_between_the_trunks_are_no_evidence() {
 }
 
 #[test]
+fn r8_claims_that_passed_before_a_loss_of_carrier_are_expected_after_it() {
+    let mut bench = without_signals();
+    bench.run(SECOND);
+    let site = topology(&[0, 1], 2, |text| text.replace("true", "false"));
+    for (host, sender) in [(0, "h1"), (1, "h0")] {
+        let (prober, up) = (&mut bench.probers[host], view(host as u64));
+        prober.on(&trunk(host), |endpoint| endpoint.record_claim(bench.now, &name(sender), vid(1)));
+        let mut down = up.clone();
+        down.interfaces[host].link = Link::Down;
+        for view in [&down, &up] {
+            prober.handle(bench.now, Event::Configured(Host { topology: &site, view }));
+        }
+    }
+    bench.run(10 * SECOND);
+    assert_eq!(bench.reasons(), ["TRUNK_PROBES_LOST"; 2]);
+}
+
+#[test]
 fn r8_trunk_that_receives_nothing_beside_a_busy_one_is_doubted_until_it_receives() {
     let mut bench = Bench { traffic: Some(frames(false)), ..without_signals() };
     bench.ports[1].fault = Some(Fault::Dead);
