@@ -270,9 +270,12 @@ impl Segment {
     /// Returns the VIDs that this host should adopt (rules CL4, CL5 and CL8).
     fn adoptable(&mut self, context: &Context<'_>) -> VlanSet {
         let mut taken = self.adopted.union(&self.withdrawn_by(context, &context.site.host));
+        let mut of_silent_runs = VlanSet::default();
         for peer in self.rivals(context) {
-            if !(peer.is_member() && peer.is_live(context.now)) {
+            if !peer.is_member() {
                 taken.add(&peer.claimed());
+            } else if !peer.is_live(context.now) {
+                of_silent_runs.add(&peer.claimed());
             } else if !peer.claim.flags.has_resigned {
                 // A request ends a withdrawal, sooner than the peer's next report can.
                 let withdrawn = self.withdrawn_by(context, &peer.claim.host);
@@ -281,6 +284,10 @@ impl Segment {
         }
         let cannot_confirm = |presence| matches!(presence, Presence::Unknown | Presence::Legacy);
         taken.add(&self.carried_by(context, cannot_confirm));
+        // The claims of a restarted sibling's last run bar an adoption, but do not put off the wait for a lease: they
+        // last for as long as this host's trunk is down.
+        let awaited = self.layout.shared.difference(&taken).difference(&self.forwarded.vids);
+        taken.add(&of_silent_runs);
         let mut vacant = self.layout.shared.difference(&taken);
         if context.standing == Standing::Static && !self.is_behind(context) {
             let siblings = self.layout.siblings.iter();
@@ -290,7 +297,7 @@ impl Segment {
             return self.won_among_ready(context, vacant.intersection(&elected));
         }
         vacant = vacant.difference(&self.forwarded.vids);
-        self.vacant_since = (!vacant.is_empty()).then(|| self.vacant_since.unwrap_or(context.now));
+        self.vacant_since = (!awaited.is_empty()).then(|| self.vacant_since.unwrap_or(context.now));
         let wait = context.timing.vacancy();
         let is_overdue = self.vacant_since.is_some_and(|since| context.now >= since + wait);
         let alone = self.leased_alone(context).difference(&taken);

@@ -62,6 +62,7 @@ const RARE: &[(Class, u64)] = &[
     (Class::Span, 88_039),
     (Class::Ring, 2_000_356),
     (Class::Ring, 1_000_345),
+    (Class::Degraded, 815_893),
 ];
 
 fn check(class: Class) {
