@@ -177,7 +177,7 @@ impl Gateway {
     }
 
     /// Returns the name of the segment at this index in the assignment.
-    fn segment(&self, index: u16) -> Option<Name> {
+    pub(super) fn segment(&self, index: u16) -> Option<Name> {
         self.assignments.as_ref()?.current().segments.keys().nth(usize::from(index)).cloned()
     }
 

@@ -132,12 +132,13 @@ impl Gateway {
             return false;
         }
         let is_first = running.is_none_or(|running| self.is_outdated(running));
-        // Do not wait if a gateway was fenced. Witnesses do not count, because a dead one is fenced again in every
-        // generation.
+        // Do not wait if a gateway was fenced, or VIDs are down. Witnesses do not count, because a dead one is fenced
+        // again in every generation.
         let groups = self.assignments.iter().flat_map(|known| known.vlan_groups());
         let lines = groups.flat_map(|group| group.previous.into_iter().chain([group.pair]));
         let is_urgent =
-            lines.flat_map(DfPair::holders).any(|host| self.newly_fenced.contains(&host));
+            lines.flat_map(DfPair::holders).any(|host| self.newly_fenced.contains(&host))
+                || is_first && running.is_some_and(|running| self.ends_outage(running));
         let Some(switchover) = self.switchover.as_mut().filter(|_| !is_urgent) else {
             return true;
         };
@@ -162,6 +163,18 @@ impl Gateway {
         }
         switchover.copying_since.is_some_and(|since| now >= since + timing.switchover_overlap())
             || now >= switchover.begin + timing.switchover_timeout()
+    }
+
+    /// Whether the current assignment has a working DF for VIDs whose DF and backup have both failed in `running`.
+    fn ends_outage(&self, running: &Leases) -> bool {
+        self.assignments.iter().flat_map(|known| known.vlan_groups()).any(|group| {
+            let had_failed = |host| {
+                let names = self.segment(group.segment).zip(self.hosts.get(&host));
+                names.is_some_and(|(segment, host)| running.has_failed(&segment, host))
+            };
+            group.previous.is_some_and(|was| was.holders().all(had_failed))
+                && !self.has_failed(group.pair.designated, group.segment)
+        })
     }
 
     /// Whether this host is the backup of a failed forwarder, and may not forward yet.

@@ -63,6 +63,7 @@ const RARE: &[(Class, u64)] = &[
     (Class::Ring, 2_000_356),
     (Class::Ring, 1_000_345),
     (Class::Degraded, 815_893),
+    (Class::Switches, 239_291),
 ];
 
 fn check(class: Class) {
