@@ -234,8 +234,10 @@ def _dropped(report: Report, site: Site, trunk: str) -> None:
         journey = _compare(report, site, f"{reason} on {host}", port, frame, "dropped")
         drops = [(hop["host"], drop["reason"]) for hop in journey.get("hops", []) for drop in hop["trace"]["drops"]]
         report.check("for that reason", drops == [(host, reason)], drops)
-    fix = site.trace("--in", standby, "--vlan", 10)[1]["hops"][0]["trace"]["drops"][0]["fix"]
-    report.check("FIX of the standby trunk names the one that forwards", f"--in {HOSTS[trunk]}/{trunk} " in fix, fix)
+    # FIX follows the status of the VLAN, which lags behind the tables.
+    report.eventually("FIX of the standby trunk names the one that forwards",
+                      lambda: site.trace("--in", standby, "--vlan", 10)[1]["hops"][0]["trace"]["drops"][0]["fix"],
+                      contains(f"--in {HOSTS[trunk]}/{trunk} "))
     site.gateways[A].cli("fdb", "add", STRANGER, "--bridge", "web", "--port", "b3")
     site.gateways[A].wait_programmed()
     journey = _compare(report, site, "a frame that only the far host drops", "a1",
