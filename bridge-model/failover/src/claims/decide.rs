@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bridge_model::compile::Verdict;
 use bridge_model::election;
@@ -290,6 +291,7 @@ impl Segment {
         taken.add(&of_silent_runs);
         let mut vacant = self.layout.shared.difference(&taken);
         if context.standing == Standing::Static && !self.is_behind(context) {
+            self.vacancy_due = None;
             let siblings = self.layout.siblings.iter();
             let out = siblings.filter(|(host, _)| self.presence(context, host) != Presence::Ready);
             let elected =
@@ -297,16 +299,31 @@ impl Segment {
             return self.won_among_ready(context, vacant.intersection(&elected));
         }
         vacant = vacant.difference(&self.forwarded.vids);
-        self.vacant_since = (!awaited.is_empty()).then(|| self.vacant_since.unwrap_or(context.now));
-        let wait = context.timing.vacancy();
-        let is_overdue = self.vacant_since.is_some_and(|since| context.now >= since + wait);
+        self.vacancy_due = (!awaited.is_empty()).then(|| self.end_of_wait(context));
         let alone = self.leased_alone(context).difference(&taken);
-        let due = match (is_overdue, context.facts.has_lease) {
+        let due = match (self.is_overdue(context), context.facts.has_lease) {
             (true, _) => vacant,
             (false, true) => vacant.intersection(&self.offered(context)),
             (false, false) => return alone,
         };
         self.won_among_ready(context, due).union(&alone)
+    }
+
+    /// When the wait for a lease ends. Siblings share the vacant VIDs out, so the first to have waited in full ends the
+    /// wait of all: one that has just restarted would otherwise keep its share down.
+    fn end_of_wait(&self, context: &Context<'_>) -> Duration {
+        let has_waited = |peer: &Peer| {
+            let flags = peer.claim.flags;
+            peer.is_member() && peer.is_live(context.now) && flags.is_overdue && !flags.has_resigned
+        };
+        if self.rivals(context).any(has_waited) {
+            return context.now;
+        }
+        self.vacancy_due.unwrap_or(context.now + context.timing.vacancy())
+    }
+
+    pub(super) fn is_overdue(&self, context: &Context<'_>) -> bool {
+        self.vacancy_due.is_some_and(|due| context.now >= due)
     }
 
     /// Keeps the `vids` that this host wins by rendezvous hashing among the ready hosts, so that two hosts seldom

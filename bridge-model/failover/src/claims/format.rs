@@ -71,6 +71,8 @@ pub struct Flags {
     pub has_underlay: bool,
     /// The sender has found its underlay silent while that of a sibling answered.
     pub is_underlay_silent: bool,
+    /// The sender's wait for the leases to fill a vacancy is over (rule CL4).
+    pub is_overdue: bool,
 }
 
 /// Identifies the overlay that one of the sender's VLANs is linked to. Hosts of different sites compare it to detect
@@ -231,7 +233,7 @@ impl Claim {
 
 impl Flags {
     /// Returns the flags in the order of their bits, lowest first.
-    const fn fields(&mut self) -> [&mut bool; 7] {
+    const fn fields(&mut self) -> [&mut bool; 8] {
         [
             &mut self.is_listening,
             &mut self.is_settled,
@@ -240,6 +242,7 @@ impl Flags {
             &mut self.is_for_sibling,
             &mut self.has_underlay,
             &mut self.is_underlay_silent,
+            &mut self.is_overdue,
         ]
     }
 

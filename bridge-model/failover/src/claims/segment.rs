@@ -53,8 +53,8 @@ pub(super) struct Segment {
     pub(super) relieved: VlanSet,
     pub(super) requested: Tracked,
     pub(super) forwarded: Tracked,
-    /// Since when some shared VIDs have been without a forwarder while waiting for a lease.
-    pub(super) vacant_since: Option<Duration>,
+    /// While some shared VIDs have no forwarder: when the wait for a lease ends.
+    pub(super) vacancy_due: Option<Duration>,
     /// The VIDs that both this host and a peer forward (rule CL7).
     pub(super) doubled: VlanSet,
     /// The VIDs whose conflict has ended in this host's favour. They stay here until the gateway announces their MACs.
@@ -101,7 +101,7 @@ impl Segment {
             relieved: VlanSet::default(),
             requested: Tracked::default(),
             forwarded: Tracked::default(),
-            vacant_since: None,
+            vacancy_due: None,
             doubled: VlanSet::default(),
             regained: VlanSet::default(),
         }

@@ -270,6 +270,19 @@ fn cl4_gateways_without_leases_share_the_vlans_until_one_has_a_lease() {
 }
 
 #[test]
+fn cl4_restarted_gateway_does_not_begin_the_wait_for_a_lease_anew() {
+    let mut net = Net::pair("");
+    net.lease(1, None);
+    net.lease(2, None);
+    net.run(1);
+    net.start(2, site(&[1, 2], 100, ""), Some(7));
+    net.lease(2, None);
+    net.run(2);
+    (0..50).for_each(|_| net.step());
+    assert_eq!(net.counts().iter().sum::<usize>(), ALL);
+}
+
+#[test]
 fn cl5_silent_sibling_loses_vlans_only_with_failover_without_witness() {
     let share = Net::pair("").counts()[0];
     for (keys, expected) in [("", share), ("failoverWithoutWitness: true", ALL)] {

@@ -151,6 +151,7 @@ impl Segment {
                 is_for_sibling: false,
                 has_underlay: context.facts.has_underlay,
                 is_underlay_silent: context.facts.is_underlay_silent,
+                is_overdue: self.is_overdue(context),
             },
             overlay: Overlay::default(),
             echoes: self.echoes(context.now),

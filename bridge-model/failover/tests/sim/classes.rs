@@ -64,6 +64,7 @@ const RARE: &[(Class, u64)] = &[
     (Class::Ring, 1_000_345),
     (Class::Degraded, 815_893),
     (Class::Switches, 239_291),
+    (Class::Degraded, 45_232),
 ];
 
 fn check(class: Class) {

@@ -51,6 +51,7 @@ fn altered(claim: Claim, random: &mut Random) -> Claim {
             is_for_sibling,
             has_underlay: true,
             is_underlay_silent: true,
+            is_overdue: true,
         },
         requested,
         entitled,
