@@ -10,12 +10,11 @@ from .netns import stolen_seconds
 from .report import Report
 
 _IS_DEFAULT = os.environ.get("SLUICE_LAB_TIMERS") == "default"
-_INTERVAL_MS, _MULTIPLIER = (5, 4) if _IS_DEFAULT else (100, 10)
 
+SLOW: dict[str, str | int] = {"heartbeatInterval": "100ms", "multiplier": 10}
 # The value of the site's key `failover`; None leaves the key out.
-FAILOVER: dict[str, str | int] | None = (
-    None if _IS_DEFAULT else {"heartbeatInterval": f"{_INTERVAL_MS}ms", "multiplier": _MULTIPLIER})
-LEASE_SECONDS = _INTERVAL_MS * _MULTIPLIER / 1000
+FAILOVER = None if _IS_DEFAULT else SLOW
+LEASE_SECONDS = 0.02 if _IS_DEFAULT else 1.0
 
 # A stall this long can cost a lease, or overflow a packet socket of Open vSwitch.
 _STALL_SECONDS = min(LEASE_SECONDS / 2, 0.2)

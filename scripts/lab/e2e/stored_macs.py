@@ -1,8 +1,10 @@
 """A site whose hosts are all killed floods no unicast to the MACs that had settled: `./scripts/soak restart`."""
 
 import contextlib
+import json
 import time
 
+from .. import timers
 from ..capture import Port
 from ..netns import LabError, wait_until
 from ..parts import IS_THOROUGH, Part, Tier
@@ -18,6 +20,12 @@ _PATIENCE = 120.0
 _LIFETIME = 30  # seconds, of a restored MAC
 # Two scans of the MAC table.
 _QUIET_SECONDS = 22
+
+
+class _SlowPair(Pair):
+    """On the default timers a stall of the machine causes a takeover, which writes to the store."""
+
+    TIMERS = timers.SLOW
 
 
 class Side:
@@ -119,7 +127,7 @@ def _floods(report: Report, pair: Pair, traffic: Traffic, silent: str) -> None:
 
 def run(report: Report) -> None:
     report.title(f"A restart with {2 * _PER_SIDE} settled MACs")
-    with Pair(report) as pair, contextlib.ExitStack() as stack:
+    with _SlowPair(report) as pair, contextlib.ExitStack() as stack:
         pair.form()
         servers, vms, *bystanders = (stack.enter_context(contextlib.closing(Port(pair.stations, device)))
                                      for device in ("server", COMPUTE, *GATEWAYS))
@@ -138,4 +146,8 @@ def run(report: Report) -> None:
             index = host.json("cluster", "hash")["index"]
             time.sleep(_QUIET_SECONDS)
             report.check("a settled site writes nothing", host.json("cluster", "hash")["index"] == index)
+        if not timers.FAILOVER:
+            # The default timers leave the least time to restore the MACs before frames pass.
+            host.apply(json.dumps({"failover": {}}))
+            pair.settle()
         _floods(report, pair, Traffic(sides, bystanders), sides[1].mac(1))
