@@ -1,6 +1,7 @@
-//! Bounds the log by bytes. openraft counts only entries, and 5000 batches of MACs are 80 MiB.
+//! Purges the log, by the count of its entries and by their size: 5000 batches of MACs are 80 MiB.
 //!
-//! The log may grow as large as the snapshot, so that snapshots at most double what is written.
+//! openraft's own policy is off, because it would move a postponed purge by size back. Of the requests from here, the
+//! furthest counts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,8 +13,23 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// This fraction of the log's allowance stays after a snapshot, for members that lag a little.
 const KEPT_FRACTION: usize = 8;
 
-/// Compacts the log as entries are applied, until the node stops.
-pub(super) async fn run(shared: Arc<Shared>) {
+/// Purges the log after each snapshot, until the node stops. Some entries stay, for members that lag a little.
+pub(super) async fn by_count(shared: Arc<Shared>) {
+    let (mut metrics, mut last) = (shared.raft.metrics(), None);
+    let kept = shared.timing.snapshot_after / 5;
+    while let Ok(new) = metrics.wait_for(|now| now.snapshot != last).await.map(|now| now.snapshot) {
+        last = new;
+        if let Some(purged) = new.and_then(|snapshot| snapshot.index.checked_sub(kept))
+            && shared.raft.trigger().purge_log(purged).await.is_err()
+        {
+            return;
+        }
+    }
+}
+
+/// Compacts the log as entries are applied, until the node stops. The log may grow as large as the snapshot, so that
+/// snapshots at most double what is written.
+pub(super) async fn by_size(shared: Arc<Shared>) {
     let mut applied = shared.applied_state.clone();
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;

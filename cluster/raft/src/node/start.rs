@@ -58,7 +58,8 @@ fn build_config(timing: &Timing, cluster: ClusterId) -> Config {
         max_payload_entries: MAX_APPEND_ENTRIES,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(timing.snapshot_after),
         replication_lag_threshold: timing.snapshot_after,
-        max_in_snapshot_log_to_keep: timing.snapshot_after / 5,
+        // Only `compaction` purges.
+        max_in_snapshot_log_to_keep: u64::MAX,
         ..Config::default()
     }
 }
@@ -127,7 +128,8 @@ pub(super) async fn start(options: NodeOptions) -> Result<Arc<Shared>, StartErro
         tasks.spawn(lead::run(Arc::clone(&shared)));
         tasks.spawn(reconcile::run(Arc::clone(&shared)));
         tasks.spawn(commit_confirmed::run(Arc::clone(&shared)));
-        tasks.spawn(compaction::run(Arc::clone(&shared)));
+        tasks.spawn(compaction::by_count(Arc::clone(&shared)));
+        tasks.spawn(compaction::by_size(Arc::clone(&shared)));
     }
     if let Some(member) = found
         && let Err(error) = found_cluster(&shared, identity.cluster, member).await

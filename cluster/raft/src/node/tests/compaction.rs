@@ -1,11 +1,12 @@
-//! Tests of the log's bound in bytes.
+//! Tests of the log's bounds.
 
 use std::time::Duration;
 
-use bridge_model::replicated::{Action, MacBatch, MacPlace, MacPort, NodeId};
+use bridge_model::replicated::{Action, MacBatch, MacPlace, MacPort, MemberRole, NodeId};
 use bridge_model::types::{IndividualMac, MacAddr};
 
-use super::net::Lab;
+use super::net::{Lab, new_bridge};
+use crate::node::Timing;
 
 /// A batch of 12 KB that stores the MACs of `round` in place of those of the round before.
 fn replace_macs(round: u64) -> Action {
@@ -35,5 +36,30 @@ async fn changing_macs_do_not_grow_the_log_of_any_member() {
         let excess = node.shared.store.newest_entry_beyond(u64::MAX, 600 << 10).unwrap();
         assert_eq!((excess, node.state()), (None, lab.nodes[&1].state()));
     }
+    lab.stop().await;
+}
+
+/// openraft asserts that a purge never goes back. A call that awaits its answer postpones the purge of its entries.
+#[tokio::test(start_paused = true)]
+async fn snapshot_does_not_move_a_postponed_purge_back() {
+    let mut lab = Lab::with(Timing { snapshot_after: 60, ..Timing::default() }).await;
+    let away = lab.join(MemberRole::Host).await;
+    for number in 0..20 {
+        lab.write(new_bridge(&format!("b{number}"))).await.unwrap();
+    }
+    lab.wait_until_converged().await;
+    lab.net.cut(away, 1);
+    let raft = lab.nodes[&1].shared.raft.clone();
+    let mut index = 0;
+    for name in ["red", "blue"] {
+        index = lab.write(new_bridge(name)).await.unwrap().index;
+        raft.trigger().snapshot().await.unwrap();
+        raft.metrics().wait_for(|now| now.snapshot == now.last_applied).await.unwrap();
+        raft.trigger().purge_log(index).await.unwrap();
+    }
+    assert!(lab.nodes[&1].status().first_index < index, "the purge is postponed");
+    lab.net.heal();
+    let is_purged = |lab: &Lab| (lab.nodes[&1].status().first_index > index).then_some(());
+    lab.wait_until("the log is purged", is_purged).await;
     lab.stop().await;
 }
