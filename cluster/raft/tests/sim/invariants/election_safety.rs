@@ -4,7 +4,7 @@
 //! A leadership is a pair of term and member. openraft orders these pairs, and a vote for a higher
 //! one supersedes a lower one, even within a term.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use proto::cluster::{PeerRequest, PeerResponse, append_response, peer_request, peer_response};
 
@@ -15,8 +15,10 @@ type Leadership = (u64, u64);
 pub(crate) struct Elections {
     /// The highest leadership that each member has voted for or followed.
     promised: BTreeMap<u64, Leadership>,
-    /// Leaderships that were won.
-    won: BTreeSet<Leadership>,
+    /// Where each candidate's log ended. A leader's first message does not tell, because it may hold only a part.
+    last_index: BTreeMap<Leadership, u64>,
+    /// The highest leadership that was won.
+    won: Option<Leadership>,
 }
 
 impl Elections {
@@ -29,6 +31,8 @@ impl Elections {
         match &request.message {
             Some(peer_request::Message::Vote(asked)) => {
                 let vote = asked.vote.unwrap_or_default();
+                let last = asked.last.map_or(0, |id| id.index);
+                self.last_index.insert((vote.term, vote.node), last);
                 self.promise(from, (vote.term, vote.node), "stands for")
             }
             Some(peer_request::Message::Append(append)) => {
@@ -37,19 +41,15 @@ impl Elections {
                 if vote.node != from {
                     return Err(format!("{from} speaks as the leader of {leadership:?}"));
                 }
-                if !self.won.insert(leadership) {
-                    return Ok(());
+                // A later leader may have acknowledged more while the votes for this one were on their way.
+                let is_newest = self.won < Some(leadership);
+                self.won = self.won.max(Some(leadership));
+                match self.last_index.get(&leadership) {
+                    Some(last) if is_newest && *last < acknowledged => Err(format!(
+                        "{leadership:?} is won with a log up to {last}, but {acknowledged} is acknowledged"
+                    )),
+                    _ => Ok(()),
                 }
-                // This is the new leader's first message. It carries the leader's blank entry, whose index must not be
-                // below any acknowledged entry.
-                let previous = append.previous.map(|id| id.index);
-                let last = append.entries.last().map(|entry| entry.index).or(previous);
-                if last.is_some_and(|last| last < acknowledged) && !append.entries.is_empty() {
-                    return Err(format!(
-                        "{leadership:?} begins at {last:?}, {acknowledged} is acknowledged"
-                    ));
-                }
-                Ok(())
             }
             _ => Ok(()),
         }
