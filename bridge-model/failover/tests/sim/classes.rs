@@ -65,6 +65,7 @@ const RARE: &[(Class, u64)] = &[
     (Class::Degraded, 815_893),
     (Class::Switches, 239_291),
     (Class::Degraded, 45_232),
+    (Class::Degraded, 542_896),
 ];
 
 fn check(class: Class) {

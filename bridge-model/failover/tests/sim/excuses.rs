@@ -3,7 +3,7 @@
 use bridge_model::assignment::Generation;
 
 use crate::cluster::ORIGINAL;
-use crate::faults::{Class, Expectation, Fault, Kind, OF_A_PORT, SILENT};
+use crate::faults::{Class, Expectation, Fault, Kind, OF_A_PORT, POWER_OFF, SILENT};
 use crate::gaps::Bound;
 use crate::site::{Arbitration, Layout, VOTERS};
 use crate::world::World;
@@ -31,11 +31,17 @@ impl World {
         has_majority || self.plan.expectation == Expectation::Survivor && siblings.all(consents)
     }
 
-    /// A host forgets the orderly stop of a sibling when it restarts itself.
+    /// A sibling that has crashed cannot announce its stop, and a host forgets a stop when it restarts itself.
     fn has_seen_stop(&self, host: usize, other: usize) -> bool {
+        let is_off = |at| {
+            let crashes = self.plan.faults.iter().filter(|one| POWER_OFF.contains(&one.kind));
+            let mut of_other = crashes.filter(|one| one.host == other);
+            of_other.any(|one| one.begin <= at && one.end.is_none_or(|end| at < end))
+        };
         let is_seen = |one: &Fault| {
             (one.kind, one.host) == (Kind::Stop, other)
                 && (self.hosts[host].started..=self.now).contains(&one.begin)
+                && !is_off(one.begin)
         };
         self.has(other, &[Kind::Stop]) && self.plan.faults.iter().any(is_seen)
     }
