@@ -14,6 +14,8 @@ impl Release {
     pub const V0_4: Self = Self { major: 0, minor: 4 };
     /// Release 0.5.0.
     pub const V0_5: Self = Self { major: 0, minor: 5 };
+    /// Release 0.6.0.
+    pub const V0_6: Self = Self { major: 0, minor: 6 };
 
     /// Reads a version such as `0.5.0-dev`.
     pub fn parse(version: &str) -> Option<Self> {
