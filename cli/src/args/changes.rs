@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use bridge_model::topology::Selector;
 use bridge_model::types::Name;
-use clap::Args;
+use clap::builder::{PathBufValueParser, TypedValueParser as _};
+use clap::{Args, ValueEnum as _};
 
 use super::objects::{Listed, Target, listed, target};
 use super::timeout;
 use crate::kind::{self, Kind, resource_name};
+use crate::output::Format;
 
 /// The `--request-id` option, which makes a change idempotent.
 #[derive(Clone, Debug, Args)]
@@ -145,10 +147,32 @@ pub(crate) struct History {
 #[derive(Debug, Args)]
 pub(crate) struct Export {
     /// Save it in this file, which stays as it is if the export fails [default: stdout]
+    #[arg(value_parser = PathBufValueParser::new().try_map(export_file))]
     pub(crate) file: Option<PathBuf>,
+    /// Let an empty site replace a file that holds more
+    #[arg(long)]
+    pub(crate) allow_empty: bool,
     /// The site as it was at this revision of `sluice history`
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) revision: Option<u64>,
+}
+
+/// Refuses a name that is more likely meant as a revision, an output format or a kind of object. A file that exists was
+/// named on purpose, and a number of six digits or more is a date.
+fn export_file(path: PathBuf) -> Result<PathBuf, String> {
+    let Some(word) = path.to_str().filter(|word| !word.contains('/') && !path.exists()) else {
+        return Ok(path);
+    };
+    let meant = if word.len() < 6 && word.parse::<u64>().is_ok() {
+        format!("for that revision, use `sluice export --revision {word}`")
+    } else if Format::from_str(word, true).is_ok() {
+        format!("for that format, use `sluice export -o {}`", word.to_lowercase())
+    } else if listed(word).is_ok() {
+        format!("for those objects, use `sluice get {word} --export`")
+    } else {
+        return Ok(path);
+    };
+    Err(format!("{meant}; for a file of that name, write ./{word}"))
 }
 
 /// Arguments of `rollback`.
@@ -188,4 +212,20 @@ pub(crate) struct Diff {
     pub(crate) prune: bool,
     #[command(flatten)]
     pub(crate) ownership: Ownership,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn export_takes_no_revision_format_or_kind_for_a_file() {
+        for (word, advice) in [("2", "--revision 2"), ("json", "-o json"), ("vlans", "get vlans")] {
+            let refusal = export_file(word.into()).unwrap_err();
+            assert!(refusal.contains(advice) && refusal.contains("./"), "{refusal}");
+        }
+        for name in ["./vlans", "hosts/gw-a", "vlans.yaml", "backup", "site", "20270104", "-"] {
+            assert_eq!(export_file(name.into()), Ok(name.into()));
+        }
+    }
 }

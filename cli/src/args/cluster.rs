@@ -71,6 +71,9 @@ pub(crate) enum Cluster {
     Snapshot {
         /// The file
         file: PathBuf,
+        /// Let an empty site replace a file that holds more
+        #[arg(long)]
+        allow_empty: bool,
     },
     /// Restore the site from a snapshot file
     Restore(ClusterRestore),

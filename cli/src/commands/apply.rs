@@ -7,7 +7,6 @@ use std::fmt::Write as _;
 use std::io::{self, IsTerminal as _, Write};
 use std::path::Path;
 
-use atomic_file::Mode;
 use bridge_model::preflight::truncation::Truncation;
 use bridge_model::site::{self, SiteErrors};
 use bridge_model::text::Escaped;
@@ -19,6 +18,7 @@ use proto::v1::{
 };
 use tonic::Request;
 
+use super::backup::Backup;
 use super::change::Change;
 use super::check::format_errors;
 use super::confirm::{Audience, MANY};
@@ -167,8 +167,7 @@ pub(super) async fn export<W: Write>(
     };
     let mut bytes = Vec::new();
     print_export(&site, &mut Output::new(&mut bytes, out.format, Colour::Off))?;
-    atomic_file::save(path, Mode::USUAL, &bytes)
-        .map_err(|source| Failure::Write { path: path.clone(), source })?;
+    Backup::of_export(&bytes, &site.document).save(path, given.allow_empty)?;
     Ok(Exit::Ok)
 }
 

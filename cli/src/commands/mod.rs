@@ -2,6 +2,7 @@
 
 mod apply;
 mod assignment;
+mod backup;
 mod bundle;
 mod capture;
 mod change;

@@ -47,7 +47,9 @@ pub(super) async fn run<W: Write>(
             }
             ca::rotate(client, step.to_api(), out).await
         }
-        Cluster::Snapshot { file } => state::snapshot(client, &file, out).await,
+        Cluster::Snapshot { file, allow_empty } => {
+            state::snapshot(client, &file, allow_empty, out).await
+        }
         Cluster::Restore(given) => restore::run(client, &given, out).await,
         Cluster::Hash => state::hash(client, out).await,
     }

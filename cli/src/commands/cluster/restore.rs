@@ -9,11 +9,11 @@ use proto::limits::SNAPSHOT_BYTES;
 use proto::v1::{RestoreResponse, SnapshotChunk};
 use tokio_stream::StreamExt as _;
 
+use super::super::backup::DIGEST_BYTES;
 use super::super::confirm::Audience;
 use super::super::history::deadline_text;
 use super::super::plan::{Length, Plan, Precautions};
 use super::super::{DOCUMENT_BYTES_MAX, request};
-use super::state::DIGEST_BYTES;
 use crate::args::ClusterRestore;
 use crate::client::Client;
 use crate::exit::Exit;

@@ -3,17 +3,14 @@
 use std::io::Write;
 use std::path::Path;
 
-use atomic_file::Mode;
 use proto::v1::{HashStateRequest, SnapshotRequest};
 use serde::Serialize;
 
+use super::super::backup::{Backup, DIGEST_BYTES};
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::{Output, Progress, Report, Table, byte_size};
-
-/// Length of the SHA-256 digest at the end of a snapshot file.
-pub(super) const DIGEST_BYTES: usize = 32;
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -26,6 +23,7 @@ struct Saved {
 pub(super) async fn snapshot<W: Write>(
     client: &Client,
     file: &Path,
+    allow_empty: bool,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
     let mut service = client.cluster();
@@ -48,8 +46,7 @@ pub(super) async fn snapshot<W: Write>(
         return Err(Failure::Incomplete { what: "the snapshot" });
     }
     content.extend_from_slice(&digest);
-    atomic_file::save(file, Mode::USUAL, &content)
-        .map_err(|source| Failure::Write { path: file.to_owned(), source })?;
+    Backup::of_snapshot(&content).save(file, allow_empty)?;
     let (name, count) = (file.display().to_string(), content.len() as u64);
     let text = format!("saved {} in {name}\n", byte_size(count));
     let value = Saved { file: name.clone(), octets: count.to_string() };
