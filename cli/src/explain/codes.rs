@@ -65,7 +65,7 @@ pub(super) const fn error(reason: ErrorReason) -> Option<(&'static str, &'static
             "See `sluice cluster status`: start the members that are missing, or repair the network, then repeat.",
         ),
         ErrorReason::StoreUnavailable => (
-            "This member cannot use its store; `sluice status` says why. Nothing was changed; forwarding goes on.",
+            "This member cannot use its store, and may not know the site; `sluice status` says why. Nothing was changed; forwarding goes on.",
             "Ask another member with `--endpoints`, or fix what the condition names.",
         ),
         ErrorReason::OutcomeUnknown => (

@@ -28,8 +28,8 @@ use super::token::{ApiToken, TokenError};
 use super::{Caller, roles, stream};
 use crate::Wall;
 
-/// Reads the replicated state.
-pub type ReadState = Arc<dyn Fn() -> Arc<Replicated> + Send + Sync>;
+/// Reads the replicated state, or fails if the member does not have it.
+pub type ReadState = Arc<dyn Fn() -> Result<Arc<Replicated>, Failure> + Send + Sync>;
 
 /// The credential that a caller presented. It can be rechecked for as long as a response streams.
 #[derive(Clone, Debug)]
@@ -119,6 +119,13 @@ impl Authenticator {
         Ok(Caller { name, role, remote, scope })
     }
 
+    /// The state that credentials are checked against. The caller is still a stranger, so a failure omits its details.
+    fn state(&self) -> Result<Arc<Replicated>, Failure> {
+        let message = "this member does not know the site, so it cannot check credentials: ask \
+                       another member, or run `sluice status` on this one";
+        (self.state)().map_err(|cause| Failure::new(cause.reason, message))
+    }
+
     /// Validates a client certificate and returns its role. Runs for each request, because a connection can outlive its
     /// certificate.
     fn certified_role(&self, certified: &Certified<ClientIdentity>) -> Result<ApiRole, Failure> {
@@ -130,7 +137,7 @@ impl Authenticator {
                 identity.name
             )));
         }
-        let state = (self.state)();
+        let state = self.state()?;
         certified.check_issuers(&state.ca_state.retired)?;
         let cluster = state.cluster;
         if identity.cluster != cluster {
@@ -144,7 +151,7 @@ impl Authenticator {
     }
 
     fn token(&self, digest: TokenDigest) -> Result<(String, ApiRole, Scope), Failure> {
-        let (now, state) = ((self.wall)(), (self.state)());
+        let (now, state) = ((self.wall)(), self.state()?);
         match state.tokens.api_role(digest, now) {
             // Refuse a token named `local:...`, because the history would show its caller as a user of the local
             // socket.

@@ -18,7 +18,7 @@ use tokio::sync::Mutex;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::caller::{self, AccessControl};
+use super::caller::AccessControl;
 use super::config::SizeBudget;
 use super::{Backend, LocalHost};
 
@@ -53,7 +53,8 @@ pub struct ClusterService {
 impl ClusterService {
     /// Creates the service for the member `backend` on `host`. Changes are recorded in `audit`.
     pub fn new(backend: Arc<dyn Backend>, host: Arc<dyn LocalHost>, audit: Option<Audit>) -> Self {
-        let access = AccessControl { backend: Arc::clone(&backend), audit };
+        let access =
+            AccessControl { backend: Arc::clone(&backend), host: Arc::clone(&host), audit };
         Self { backend, host, access, restoring: Arc::default() }
     }
 
@@ -71,7 +72,7 @@ impl GatewayCluster for ClusterService {
         &self,
         request: Request<v1::GetClusterRequest>,
     ) -> Result<Response<v1::Cluster>, Status> {
-        caller::authorise_read(request.extensions(), path::GET)?;
+        self.access.admit(request.extensions(), path::GET).await?;
         Ok(Response::new(overview::cluster(&*self.backend, self.host.applied())))
     }
 
@@ -222,7 +223,7 @@ impl GatewayCluster for ClusterService {
         &self,
         request: Request<v1::HashStateRequest>,
     ) -> Result<Response<v1::HashStateResponse>, Status> {
-        caller::authorise_read(request.extensions(), path::HASH)?;
+        self.access.admit(request.extensions(), path::HASH).await?;
         let hashes: Result<_, Failure> = self.backend.hash().await;
         Ok(Response::new(hashes?))
     }

@@ -24,8 +24,10 @@ use crate::leases::HeartbeatThread;
 pub trait Backend: std::fmt::Debug + Send + Sync + 'static {
     /// The options that the member was started with.
     fn options(&self) -> &Options;
-    /// The replicated state that this member has applied.
+    /// The replicated state that this member has applied. It is a placeholder while [`Self::known_state`] fails.
     fn state(&self) -> Arc<Replicated>;
+    /// The same state, or the reason why this member has none of its cluster.
+    fn known_state(&self) -> Result<Arc<Replicated>, Failure>;
     /// Subscribes to changes of the replicated state.
     fn follow(&self) -> watch::Receiver<Arc<Replicated>>;
     /// Linearizable read: the state includes every change acknowledged before the call.
@@ -104,6 +106,9 @@ impl Backend for Cluster {
     }
     fn state(&self) -> Arc<Replicated> {
         Cluster::state(self)
+    }
+    fn known_state(&self) -> Result<Arc<Replicated>, Failure> {
+        Cluster::known_state(self)
     }
     fn follow(&self) -> watch::Receiver<Arc<Replicated>> {
         Cluster::follow(self)

@@ -12,13 +12,14 @@ use proto::field;
 use proto::v1::ErrorReason;
 use tonic::{Extensions, Status};
 
-use super::Backend;
+use super::{Backend, LocalHost, known_site};
 
 /// Authorises and audits the calls of a service. REST requests pass through it as gRPC requests do, so roles are
 /// checked here again.
 #[derive(Clone, Debug)]
 pub(super) struct AccessControl {
     pub(super) backend: Arc<dyn Backend>,
+    pub(super) host: Arc<dyn LocalHost>,
     pub(super) audit: Option<Audit>,
 }
 
@@ -26,11 +27,6 @@ pub(super) struct AccessControl {
 pub(super) fn caller(extensions: &Extensions) -> Result<Caller, Failure> {
     let unknown = || Failure::new(ErrorReason::Unauthenticated, "the caller is not authenticated");
     extensions.get().cloned().ok_or_else(unknown)
-}
-
-/// Authorises a read-only request.
-pub(super) fn authorise_read(extensions: &Extensions, method: &str) -> Result<(), Failure> {
-    roles::authorise(method, &caller(extensions)?)
 }
 
 /// The caller's role, if the request came over the network.
@@ -65,7 +61,13 @@ pub(super) fn acting_as(mut author: Author, owner: &str, force: bool) -> Result<
 }
 
 impl AccessControl {
-    /// Runs `work` if the caller's role allows `method`, and records the result in the audit log.
+    /// Lets a call pass if the caller's role allows `method`, and if this member knows the site or need not know it.
+    pub(super) async fn admit(&self, extensions: &Extensions, method: &str) -> Result<(), Failure> {
+        roles::authorise(method, &caller(extensions)?)?;
+        known_site::require(&*self.backend, &*self.host, method).await
+    }
+
+    /// Runs `work` if the call is admitted, and records the result in the audit log.
     pub(super) async fn perform<T: Audited, F>(
         &self,
         extensions: &Extensions,
@@ -78,7 +80,7 @@ impl AccessControl {
     {
         let caller = caller(extensions)?;
         let before = self.backend.state().revision;
-        let result = match roles::authorise(method, &caller) {
+        let result = match self.admit(extensions, method).await {
             Ok(()) => work(author(&caller, &self.backend.options().name)).await,
             Err(failure) => Err(failure),
         };
@@ -99,7 +101,7 @@ mod tests {
 
     #[test]
     fn request_without_a_caller_is_unauthenticated() {
-        let refused = authorise_read(&Extensions::default(), "/sluice.v1.GatewayConfig/GetSite");
+        let refused = caller(&Extensions::default());
         assert_eq!(refused.unwrap_err().reason, ErrorReason::Unauthenticated);
     }
 

@@ -1,14 +1,10 @@
 //! The `GatewayCredentials` gRPC service.
 
-use std::sync::Arc;
-
-use cluster_security::audit::Audit;
 use proto::v1;
 use proto::v1::gateway_credentials_server::GatewayCredentials;
 use tonic::{Request, Response, Status};
 
-use super::Backend;
-use super::caller::{self, AccessControl};
+use super::caller::AccessControl;
 
 const GET: &str = "/sluice.v1.GatewayCredentials/GetCredentials";
 const ROTATE: &str = "/sluice.v1.GatewayCredentials/RotateCa";
@@ -20,8 +16,8 @@ pub(super) struct CredentialsService {
 }
 
 impl CredentialsService {
-    pub(super) fn new(backend: Arc<dyn Backend>, audit: Option<Audit>) -> Self {
-        Self { access: AccessControl { backend, audit } }
+    pub(super) const fn new(access: AccessControl) -> Self {
+        Self { access }
     }
 }
 
@@ -31,7 +27,7 @@ impl GatewayCredentials for CredentialsService {
         &self,
         request: Request<v1::GetCredentialsRequest>,
     ) -> Result<Response<v1::GetCredentialsResponse>, Status> {
-        caller::authorise_read(request.extensions(), GET)?;
+        self.access.admit(request.extensions(), GET).await?;
         Ok(Response::new(self.access.backend.credentials()))
     }
 

@@ -10,7 +10,8 @@
 //! This module decides no rule of the site: it turns a document or a resource into edits, and the state machine accepts
 //! or refuses them. Reads use the state that this member has applied, which may lag behind the leader, but a client
 //! reads its own writes from the member that it wrote through. A write is refused locally only after a linearizable
-//! read, so stale state causes no refusal and a refused write does not burden the log.
+//! read, so stale state causes no refusal and a refused write does not burden the log. A member that does not know the
+//! site refuses both (`known_site`).
 //!
 //! This module must not depend on workers, frames or how commands are ordered.
 
@@ -24,6 +25,7 @@ mod credentials;
 mod failures;
 mod front;
 mod health;
+mod known_site;
 mod page;
 mod readiness;
 mod relay;

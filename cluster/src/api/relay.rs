@@ -150,7 +150,7 @@ impl Relay {
     }
 
     fn member(&self, host: &str) -> Result<Member, Failure> {
-        let state = self.backend.state();
+        let state = self.backend.known_state()?;
         if let Some(member) = state.members.iter().find(|member| member.name.as_str() == host) {
             return Ok(member.clone());
         }

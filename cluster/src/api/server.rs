@@ -143,10 +143,10 @@ impl Api {
         let config =
             ConfigService::new(Arc::clone(&backend), Arc::clone(&host), audit.clone(), stopped);
         let cluster = ClusterService::new(Arc::clone(&backend), host, audit.clone());
-        let credentials = CredentialsService::new(Arc::clone(&backend), audit.clone());
+        let credentials = CredentialsService::new(config.access().clone());
         let wall = Arc::clone(&backend.options().wall);
         let member = Arc::clone(&backend);
-        let authenticator = Authenticator::new(Arc::new(move || member.state()), wall, audit)
+        let authenticator = Authenticator::new(Arc::new(move || member.known_state()), wall, audit)
             .recording(backend.client_certificates());
         let (health, health_service) = tonic_health::server::health_reporter();
         let names = [
@@ -181,7 +181,7 @@ impl Api {
             GatewayCredentialsServer::new(credentials),
             GatewayReadinessServer::new(ReadinessService::new(config.clone())),
             GatewayRebalanceServer::new(cluster.clone()),
-            GatewayTokensServer::new(TokensService(Arc::clone(&backend))),
+            GatewayTokensServer::new(TokensService(config.access().clone())),
             health_service,
             reflection().build_v1().map_err(invalid)?,
             reflection().build_v1alpha().map_err(invalid)?,

@@ -45,6 +45,8 @@ pub(super) struct FakeMember {
     pub(super) voters: Mutex<BTreeSet<NodeId>>,
     /// Whether the member is cut off from the leader.
     pub(super) cut_off: Mutex<bool>,
+    /// Whether the member has started with a store that it cannot open.
+    pub(super) has_no_store: Mutex<bool>,
     /// An older state, which the member serves until a linearizable read or a command makes it catch up.
     pub(super) lagging: Mutex<Option<Arc<Replicated>>>,
     /// The encoded answer of a member to every relayed call.
@@ -104,6 +106,7 @@ impl FakeMember {
             heartbeats: Mutex::default(),
             voters: Mutex::new([NodeId(1)].into()),
             cut_off: Mutex::new(false),
+            has_no_store: Mutex::new(false),
             lagging: Mutex::default(),
             answers: Mutex::default(),
             called: Mutex::default(),
@@ -160,6 +163,10 @@ impl Backend for FakeMember {
     fn state(&self) -> Arc<Replicated> {
         self.lagging.lock().clone().unwrap_or_else(|| Arc::clone(&self.states.borrow()))
     }
+    fn known_state(&self) -> Result<Arc<Replicated>, Failure> {
+        let unavailable = |why| Err(Failure::new(ErrorReason::StoreUnavailable, why));
+        self.outage_reason().map_or_else(|| Ok(self.state()), unavailable)
+    }
     fn follow(&self) -> watch::Receiver<Arc<Replicated>> {
         self.states.subscribe()
     }
@@ -212,7 +219,7 @@ impl Backend for FakeMember {
         Err(Failure::new(ErrorReason::NotInitialised, "there are no CAs"))
     }
     fn outage_reason(&self) -> Option<String> {
-        None
+        self.has_no_store.lock().then(|| "the store is damaged".to_owned())
     }
     fn reports(&self) -> BTreeMap<Name, ReceivedReport> {
         self.reports.lock().clone()
@@ -276,7 +283,7 @@ impl Backend for FakeMember {
 /// A host whose workers apply every revision immediately.
 #[derive(Debug, Default)]
 pub(super) struct FakeHost {
-    applied: AtomicU64,
+    pub(super) applied: AtomicU64,
     pub(super) offered: Mutex<Option<String>>,
     pub(super) file: Mutex<Option<(Topology, String)>>,
     pub(super) file_revision: Mutex<Option<Revision>>,

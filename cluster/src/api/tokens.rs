@@ -1,7 +1,5 @@
 //! The `GatewayTokens` gRPC service.
 
-use std::sync::Arc;
-
 use bridge_model::replicated::{Purpose, Token, WallTime};
 use proto::replicated::{api_role_number, member_role_number, scope_message, timestamp};
 use proto::v1;
@@ -9,13 +7,13 @@ use proto::v1::gateway_tokens_server::GatewayTokens;
 use proto::v1::token_info::Purpose as Listed;
 use tonic::{Request, Response, Status};
 
-use super::{Backend, caller};
+use super::caller::AccessControl;
 
 const LIST: &str = "/sluice.v1.GatewayTokens/ListTokens";
 
 /// Lists the tokens that a member knows.
 #[derive(Debug)]
-pub(super) struct TokensService(pub(super) Arc<dyn Backend>);
+pub(super) struct TokensService(pub(super) AccessControl);
 
 #[tonic::async_trait]
 impl GatewayTokens for TokensService {
@@ -23,8 +21,8 @@ impl GatewayTokens for TokensService {
         &self,
         request: Request<v1::ListTokensRequest>,
     ) -> Result<Response<v1::ListTokensResponse>, Status> {
-        caller::authorise_read(request.extensions(), LIST)?;
-        let (state, now) = (self.0.state(), (self.0.options().wall)());
+        self.0.admit(request.extensions(), LIST).await?;
+        let (state, now) = (self.0.backend.state(), (self.0.backend.options().wall)());
         let mut tokens: Vec<_> = state.tokens.iter().map(|token| info(token, now)).collect();
         tokens.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(Response::new(v1::ListTokensResponse { tokens }))

@@ -165,6 +165,14 @@ impl Cluster {
         self.shared.state()
     }
 
+    /// The replicated state, if it is that of this host's cluster.
+    ///
+    /// # Errors
+    /// Fails with the cause until the store has opened and the member has caught up with its admission.
+    pub fn known_state(&self) -> Result<Arc<Replicated>, Failure> {
+        self.shared.known_state()
+    }
+
     /// Subscribes to changes of the replicated state, across restarts of the Raft node.
     pub fn follow(&self) -> watch::Receiver<Arc<Replicated>> {
         self.shared.follow()

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use bridge_model::assignment::Generation;
 use bridge_model::replicated::{Member, NodeId, Replicated};
+use bridge_model::topology::Topology;
 use cluster_mac_sync::{Limits, Registry};
 use cluster_raft::node::{NearlyFull, Node, NodeStatus, StateAt};
 use cluster_raft::store::Identity;
@@ -96,6 +97,8 @@ struct Current {
     store_error: Option<(String, Instant)>,
     /// The members that refuse this one as a non-member, and since when.
     refusals: BTreeMap<NodeId, Instant>,
+    /// The site that this host ran when it founded a cluster, which replaces [`Options::first_site`].
+    first_site: Option<Arc<Topology>>,
     /// Whether the initial site was refused. The state is then published without it.
     first_site_refused: bool,
     /// The identity under which this process began to announce MACs, and the log index of its `Begin` command.

@@ -202,6 +202,8 @@ fn damaged_store_falls_back_to_the_site_file_and_reports_a_remedy() {
     assert!(message.contains("cluster.redb") && message.contains("sluice cluster"), "{message}");
     let failure = apply(&client, "bridges: [{name: more, vni: 8}]").unwrap_err();
     assert_eq!(failure.reason, ErrorReason::StoreUnavailable, "{}", failure.message);
+    let export = client.config(|mut c| async move { c.export(v1::ExportRequest {}).await });
+    assert!(export.unwrap_err().message().contains("does not know the site"));
 
     // A single host also recovers without a restart, once the damaged store is gone.
     fs::rename(&path, gateway.path("damaged.redb")).unwrap();

@@ -27,7 +27,7 @@ fn state(tokens: impl IntoIterator<Item = Token>) -> Arc<Replicated> {
 }
 
 fn authenticator(state: Arc<Replicated>, audit: Option<Audit>) -> Authenticator {
-    Authenticator::new(Arc::new(move || Arc::clone(&state)), Arc::new(now), audit)
+    Authenticator::new(Arc::new(move || Ok(Arc::clone(&state))), Arc::new(now), audit)
 }
 
 fn kept(token: &token::ApiToken, name: &str, purpose: Purpose, expires: WallTime) -> Token {
@@ -124,7 +124,7 @@ async fn certificate_expiring_mid_connection_is_refused_at_the_next_request() {
     let origin = Origin::Client("192.0.2.9:1".parse().unwrap(), certified.clone());
     let at = |time: WallTime, cluster| {
         let state = Arc::new(Replicated { cluster, ..Replicated::default() });
-        Authenticator::new(Arc::new(move || Arc::clone(&state)), Arc::new(move || time), None)
+        Authenticator::new(Arc::new(move || Ok(Arc::clone(&state))), Arc::new(move || time), None)
             .caller(&origin, &HeaderMap::new())
             .map_err(|refused| refused.message)
     };
@@ -134,6 +134,27 @@ async fn certificate_expiring_mid_connection_is_refused_at_the_next_request() {
     assert!(expired.contains("alice expired on 20"), "{expired}");
     let elsewhere = at(now(), ClusterId([2; 16])).unwrap_err();
     assert!(elsewhere.contains("is for cluster c1c1"), "{elsewhere}");
+}
+
+#[test]
+fn member_without_a_state_is_unavailable_instead_of_calling_a_credential_invalid() {
+    let site = Site::new(CLUSTER);
+    let client = site.client_of("alice", ApiRole::Admin, now());
+    let certified = ClientIdentity::from_certificate(&client.certificate).unwrap();
+    let address = "192.0.2.9:1".parse().unwrap();
+    let bearer = format!("Bearer {}", token::ApiToken::generate().text().as_str());
+    let headers =
+        HeaderMap::from_iter([("authorization".parse().unwrap(), bearer.parse().unwrap())]);
+    let reason = ErrorReason::StoreUnavailable;
+    let damaged = move || Err(Failure::new(reason, "/var/lib/sluice is damaged"));
+    let authenticator = Authenticator::new(Arc::new(damaged), Arc::new(now), None);
+
+    for origin in [Origin::Client(address, certified), Origin::Anonymous(address)] {
+        let refused = authenticator.caller(&origin, &headers).unwrap_err();
+        assert_eq!(refused.reason, reason);
+        assert!(!refused.message.contains("/var/lib"), "{refused}");
+    }
+    assert!(authenticator.caller(&Origin::Local(0), &headers).is_ok());
 }
 
 #[test]

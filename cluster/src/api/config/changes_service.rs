@@ -38,7 +38,7 @@ impl GatewayChanges for ConfigService {
         &self,
         request: Request<v1::GetAnswerRequest>,
     ) -> Result<Response<v1::GetAnswerResponse>, Status> {
-        caller::authorise_read(request.extensions(), GET_ANSWER)?;
+        self.access.admit(request.extensions(), GET_ANSWER).await?;
         let (begun, budget) = (Instant::now(), SizeBudget::of(&request)?);
         let scope = caller::caller(request.extensions())?.scope;
         let request = request.into_inner();
@@ -64,7 +64,7 @@ impl GatewayChanges for ConfigService {
         &self,
         request: Request<v1::ExportRevisionRequest>,
     ) -> Result<Response<v1::ExportResponse>, Status> {
-        caller::authorise_read(request.extensions(), EXPORT_REVISION)?;
+        self.access.admit(request.extensions(), EXPORT_REVISION).await?;
         let (state, revision) = (self.backend().state(), request.get_ref().revision);
         let export = move || match state.site_at(Revision(revision)) {
             Ok(site) => Ok(truncation::export(&site)),
@@ -79,7 +79,7 @@ impl GatewayChanges for ConfigService {
         request: Request<v1::CheckOnHostRequest>,
     ) -> Result<Response<v1::CheckOnHostResponse>, Status> {
         // A check occupies the control thread, so it needs the same role as a dry run.
-        caller::authorise_read(request.extensions(), BATCH)?;
+        self.access.admit(request.extensions(), BATCH).await?;
         let answer = other_hosts::check_here(self.backend(), self.host(), request.into_inner());
         Ok(Response::new(answer.await?))
     }

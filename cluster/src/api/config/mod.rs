@@ -74,7 +74,8 @@ impl ConfigService {
         stopping: channel::Receiver<bool>,
     ) -> Self {
         let watches = Arc::new(watch::Quotas::new());
-        let access = AccessControl { backend: Arc::clone(&backend), audit };
+        let access =
+            AccessControl { backend: Arc::clone(&backend), host: Arc::clone(&host), audit };
         Self {
             changer: Changer { backend, host, meter: Arc::default() },
             access,
@@ -131,6 +132,10 @@ impl ConfigService {
         let made =
             self.changer.change(change, change_options(author, request, validate_only)?).await;
         made.map(|outcome| outcome.revision).map_err(|rejected| rejected.failure)
+    }
+
+    pub(super) const fn access(&self) -> &AccessControl {
+        &self.access
     }
 
     pub(super) fn surveyor(&self) -> Surveyor {

@@ -156,7 +156,7 @@ impl GatewayConfig for ConfigService {
         &self,
         request: Request<v1::ExportRequest>,
     ) -> Result<Response<v1::ExportResponse>, Status> {
-        caller::authorise_read(request.extensions(), path::EXPORT)?;
+        self.access.admit(request.extensions(), path::EXPORT).await?;
         Ok(Response::new(self.exported().await?))
     }
 
@@ -164,7 +164,7 @@ impl GatewayConfig for ConfigService {
         &self,
         request: Request<v1::ExportRequest>,
     ) -> Result<Response<Self::ExportStreamStream>, Status> {
-        caller::authorise_read(request.extensions(), path::EXPORT_STREAM)?;
+        self.access.admit(request.extensions(), path::EXPORT_STREAM).await?;
         let v1::ExportResponse { revision, document } = self.exported().await?;
         let (mut pieces, mut rest) = (Vec::new(), document.as_str());
         while !rest.is_empty() {
@@ -179,7 +179,7 @@ impl GatewayConfig for ConfigService {
         &self,
         request: Request<v1::GetResourceRequest>,
     ) -> Result<Response<v1::Resource>, Status> {
-        caller::authorise_read(request.extensions(), path::GET_RESOURCE)?;
+        self.access.admit(request.extensions(), path::GET_RESOURCE).await?;
         let caller = caller::caller(request.extensions())?;
         let name = request.into_inner().name;
         let object = resource::object("name", &name)?;
@@ -194,7 +194,7 @@ impl GatewayConfig for ConfigService {
         &self,
         request: Request<v1::ListResourcesRequest>,
     ) -> Result<Response<v1::ListResourcesResponse>, Status> {
-        caller::authorise_read(request.extensions(), path::LIST_RESOURCES)?;
+        self.access.admit(request.extensions(), path::LIST_RESOURCES).await?;
         let caller = caller::caller(request.extensions())?;
         let budget = SizeBudget::of(&request)?;
         let request = request.into_inner();
@@ -345,7 +345,7 @@ impl GatewayConfig for ConfigService {
         &self,
         request: Request<v1::ListRevisionsRequest>,
     ) -> Result<Response<v1::ListRevisionsResponse>, Status> {
-        caller::authorise_read(request.extensions(), path::LIST_REVISIONS)?;
+        self.access.admit(request.extensions(), path::LIST_REVISIONS).await?;
         let (state, budget) = (self.backend().state(), SizeBudget::of(&request)?);
         let page = in_background(move || read::revisions(&state, request.get_ref(), budget));
         Ok(Response::new(page.await??))
@@ -355,7 +355,7 @@ impl GatewayConfig for ConfigService {
         &self,
         request: Request<v1::WatchRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
-        caller::authorise_read(request.extensions(), path::WATCH)?;
+        self.access.admit(request.extensions(), path::WATCH).await?;
         let wanted = watch::WatchParams::new(request.get_ref())?;
         let consumer = watch::Consumer::of(request.extensions());
         let permit = self.watches.take(consumer)?;

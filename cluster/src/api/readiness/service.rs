@@ -103,7 +103,7 @@ impl GatewayReadiness for ReadinessService {
         &self,
         request: Request<v1::WaitReadyRequest>,
     ) -> Result<Response<v1::WaitReadyResponse>, Status> {
-        caller::authorise_read(request.extensions(), WAIT)?;
+        self.config.access().admit(request.extensions(), WAIT).await?;
         let (caller, budget) = (caller::caller(request.extensions())?, SizeBudget::of(&request)?);
         let mut permit = self.config.stream_permit(request.extensions())?;
         let request = request.into_inner();
@@ -128,7 +128,7 @@ impl GatewayReadiness for ReadinessService {
         &self,
         request: Request<v1::GetHostReadinessRequest>,
     ) -> Result<Response<v1::GetHostReadinessResponse>, Status> {
-        caller::authorise_read(request.extensions(), GET_HOST)?;
+        self.config.access().admit(request.extensions(), GET_HOST).await?;
         let keys = messages::keys(&request.get_ref().names, LINKS_PER_CALL)?;
         let Surveyor { backend, host } = &self.surveyor;
         let found = host.examine_links(&keys);

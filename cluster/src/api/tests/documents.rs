@@ -228,6 +228,8 @@ async fn dry_run_on_a_lagging_member_catches_up_unless_it_is_cut_off() {
     let served = serve().await;
     let old = served.member.state();
     let newest = served.apply(document(WEB)).await.unwrap().revision;
+    // The host of a member that lags does not run the change either.
+    served.host.applied.store(0, std::sync::atomic::Ordering::Relaxed);
     *served.member.lagging.lock() = Some(Arc::clone(&old));
     let change = document("bridges: [{name: db}]");
 

@@ -122,7 +122,7 @@ fn may_leave(shared: &Shared, discard_site: bool) -> Result<JoinScope, Failure> 
     let me = shared.identity().map_or(NodeId(0), |identity| identity.node);
     let companions: Vec<_> = others(&state, me).map(|member| member.name.to_string()).collect();
     if shared.is_removed() || companions.is_empty() {
-        return permit_discard(&state.topology, discard_site).map(|()| JoinScope::Any);
+        return permit_discard(&shared.running_site(), discard_site).map(|()| JoinScope::Any);
     }
     let message = format!(
         "this host belongs to the cluster {} with {}: remove it there first (sluice cluster remove {})",
@@ -239,13 +239,13 @@ async fn stage(shared: &Arc<Shared>, response: JoinResponse) -> Result<Identity,
 
 /// Saves the site that the join replaces, as a YAML file.
 async fn keep_site(shared: &Arc<Shared>) -> Result<(), Failure> {
-    let state = shared.state();
-    if *state.topology == Topology::default() {
+    let (state, site) = (shared.state(), shared.running_site());
+    if *site == Topology::default() {
         return Ok(());
     }
     let (directory, now) = (shared.directory.clone(), (shared.options.wall)());
     blocking(move || {
-        let text = site::to_yaml(&state.topology);
+        let text = site::to_yaml(&site);
         let path = directory.keep_site(&text, state.cluster, now)?;
         tracing::info!(path = %path.display(), "saved this host's old site before the cluster's site replaces it");
         Ok(())

@@ -36,7 +36,7 @@ pub(crate) async fn register(shared: Arc<Shared>, node: Node, me: Identity) {
     let mut states = node.follow();
     let Some(state) = wait_for_me(&mut states, me.node).await else { return };
     if shared.awaits_first_site(&state, me) {
-        let site = Box::new((*shared.options.first_site).clone());
+        let site = Box::new(Arc::unwrap_or_clone(shared.first_site()));
         // The file may be a copy of a site whose store was lost, with the objects of every owner.
         let force = site.has_owners();
         let change = Change { edits: vec![Edit::Replace(site)], ..Change::default() };

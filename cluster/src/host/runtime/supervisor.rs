@@ -341,6 +341,7 @@ impl Supervisor {
             tracing::warn!("found keys of a cluster whose store is gone; moved them aside");
             self.load_keys().await.map_err(|error| NodeError::Task(error.to_string()))?;
         }
+        self.shared.found_with_running_site();
         let identity = Identity { cluster: ClusterId(rand::random()), node: FOUNDER };
         Ok((identity, self.founder_entry(identity)))
     }

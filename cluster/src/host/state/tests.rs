@@ -100,3 +100,19 @@ fn lagging_member_accepts_newly_admitted_members_and_refuses_removed_ones() {
 fn state_that_removes_this_host_is_published() {
     assert!(replaces(&state(1, 60, &[1], &[5]), &state(1, 50, &[1, 5], &[]), ME));
 }
+
+#[test]
+fn cluster_founded_after_the_loss_of_the_store_waits_for_the_running_site() {
+    let shared = shared();
+    let topology = Arc::new(bridge_model::site::parse("site", "bridges: [{name: web}]").unwrap());
+    shared.publish(&Arc::new(Replicated { topology, ..state(1, 50, &[5], &[]) }), ME);
+
+    shared.found_with_running_site();
+    shared.publish(
+        &Arc::new(state(2, 60, &[5], &[])),
+        Identity { cluster: ClusterId([2; 16]), ..ME },
+    );
+
+    assert!(shared.state().topology.bridges.contains_key("web"));
+    assert_eq!(shared.first_site(), shared.state().topology);
+}

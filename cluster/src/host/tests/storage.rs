@@ -43,6 +43,9 @@ async fn second_process_reports_a_locked_store_and_opens_it_once_free() {
     let refused = add(&second, "web").await.unwrap_err();
     assert_eq!(refused.reason, ErrorReason::StoreUnavailable, "{refused}");
     assert!(refused.message.contains("another process uses this store"), "{refused}");
+    let unknown = second.known_state().unwrap_err();
+    assert_eq!(unknown.reason, ErrorReason::StoreUnavailable, "{unknown}");
+    assert!(unknown.message.contains("another process uses this store"), "{unknown}");
 
     first.cluster().stop().await;
     until("the store is opened", || second.outage_reason().is_none()).await;
@@ -86,6 +89,38 @@ async fn interrupted_cluster_creation_resumes_at_next_start() {
     add(&host, "web").await.unwrap();
     assert_eq!(host.state().cluster, identity.cluster);
     assert!(host.state().members.get(NodeId(1)).is_some());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn member_that_no_other_has_reached_does_not_know_the_site() {
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::create_dir(directory.path().join("store")).unwrap();
+    let path = directory.path().join("store").join("cluster.redb");
+    let identity = Identity { cluster: ClusterId([5; 16]), node: NodeId(9) };
+    Store::open(&path, Execution::Inline).unwrap().set_identity(identity).unwrap();
+    let mut options = options("gw-b", MemberRole::Gateway, directory.path(), &Clock::default());
+    options.listen.clear();
+
+    let host = Cluster::start(options).await.unwrap();
+
+    assert_eq!(host.known_state().unwrap_err().reason, ErrorReason::NoLeader);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn host_without_a_store_does_not_discard_its_site_file_unasked() {
+    let host = Host::with("gw-b", |options| {
+        options.first_site = site_with("web");
+        std::fs::write(options.directory.join("store"), b"in the way").unwrap();
+    })
+    .await;
+    let founder = Host::new("gw-a").await;
+    founder.settled().await;
+    founder.cluster().init().await.unwrap();
+    let token = founder.token(v1::MemberRole::Gateway).await.unwrap();
+
+    let refused = host.join(&token).await.unwrap_err();
+
+    assert_eq!(refused.reason, ErrorReason::SiteNotEmpty, "{refused}");
 }
 
 /// A private tmpfs that is unmounted when the test ends.
@@ -152,7 +187,7 @@ async fn a_full_disk_refuses_changes_stops_the_store_and_recovers_with_space() {
         }
     });
     assert!(filled.await.is_ok(), "the store is never full");
-    assert!(has(&host.state(), "before"), "the last state is gone");
+    assert!(has(&host.known_state().unwrap(), "before"), "the last state is gone");
     let refused = add(&host, "refused").await.unwrap_err();
     assert_eq!(refused.reason, ErrorReason::StoreUnavailable, "{refused}");
 

@@ -1,10 +1,11 @@
-//! Backs up a site file with manual edits or comments before the daemon overwrites it.
+//! Backs up a site file with manual edits, comments or the last copy of a site before the daemon overwrites it.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 
 use bridge_model::preflight::truncation::{self, Truncation};
+use bridge_model::types::Revision;
 
 use super::{Fingerprint, HEADING, ReadError, SiteStore, WriteError, durable};
 
@@ -27,8 +28,12 @@ impl SiteStore {
         backup
     }
 
-    pub(super) fn back_up(&self, replacement: &str) -> Result<(), WriteError> {
-        let Some(content) = self.content_to_keep(replacement) else { return Ok(()) };
+    pub(super) fn back_up(&self, revision: Revision, replacement: &str) -> Result<(), WriteError> {
+        // Revision 0 is the empty site of a new cluster, whose history cannot bring the file's site back.
+        let last_copy = || (revision == Revision(0)).then(|| fs::read(&self.site).ok()).flatten();
+        let Some(content) = self.content_to_keep(replacement).or_else(last_copy) else {
+            return Ok(());
+        };
         let path = self.backup_path(&content);
         if !path.exists() {
             durable::replace_like(&path, &self.site, &content)?;

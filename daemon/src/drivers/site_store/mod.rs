@@ -202,7 +202,7 @@ impl SiteStore {
             return Err(WriteError { path: self.site.clone(), step: "check its size", source });
         }
         let (stamp, old_records) = (self.stamp(), self.records());
-        self.back_up(text)?;
+        self.back_up(revision, text)?;
         let record = CopyRecord { is_ours: true, ..CopyRecord::new(revision, text) };
         let before = self.read().ok().and_then(|text| self.record_of(Fingerprint::of(&text)));
         let records: Vec<_> = std::iter::once(record).chain(before).collect();

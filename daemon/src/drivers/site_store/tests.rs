@@ -27,6 +27,17 @@ fn names(fixture: &Fixture) -> Vec<String> {
 }
 
 #[test]
+fn empty_site_of_a_new_cluster_replaces_a_site_only_after_a_backup() {
+    let fixture = fixture();
+    fixture.store.write(Revision(7), "bridges: [{name: web}]\n").unwrap();
+
+    fixture.store.write(Revision(0), "{}\n").unwrap();
+
+    let backup = fixture.directory.path().join("site.yaml.bak.1");
+    assert_eq!(fs::read_to_string(backup).unwrap(), "bridges: [{name: web}]\n");
+}
+
+#[test]
 fn written_site_reads_back_with_its_revision_and_leaves_no_temp_files() {
     let fixture = fixture();
 
