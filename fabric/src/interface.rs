@@ -83,10 +83,19 @@ pub enum Event {
     Mac(Vni, IndividualMac),
     /// A MAC is no longer behind a port of this host.
     MacGone(Vni, IndividualMac),
-    /// The MAC that has an IP address by ARP or ND, wherever that MAC is; `None` if the address has aged out.
-    Address(Vni, IpAddr, Option<IndividualMac>),
+    /// The owner of an IP address by ARP or ND, wherever it is; `None` if it is no longer known.
+    Address(Vni, IpAddr, Option<Owner>),
     /// All local MACs have been sent. Sent once per session.
     Synced,
+}
+
+/// The end host that has an IP address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Owner {
+    /// Its MAC.
+    pub mac: IndividualMac,
+    /// Flag R of RFC 4861, which a MAC/IP route carries (RFC 9047); false for IPv4.
+    pub is_router: bool,
 }
 
 /// The part of the site that a controller needs: this host's addresses, links and bridges in its tunnel zone.

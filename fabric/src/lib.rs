@@ -22,7 +22,7 @@ mod tunnels;
 mod zone;
 
 pub use bridge_model::compile::NextHop;
-pub use interface::{Bridge, Event, Health, Link, RemoteMac, Sessions, Site, Update};
+pub use interface::{Bridge, Event, Health, Link, Owner, RemoteMac, Sessions, Site, Update};
 pub use ipnet::IpNet;
 pub use macs::{Bindings, MacKey, MacLocation, MacTable};
 pub use session::{Hub, Session};

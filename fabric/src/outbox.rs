@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use bridge_model::types::{IndividualMac, Vni};
 
-use crate::{Event, MacKey, Site};
+use crate::{Event, MacKey, Owner, Site};
 
 /// Maximum number of MACs in one batch of events.
 const BATCH: usize = 4000;
@@ -15,7 +15,7 @@ pub(crate) struct Outbox {
     pub(crate) is_site_due: bool,
     is_synced_due: bool,
     macs: BTreeMap<MacKey, MacChange>,
-    pub(crate) addresses: BTreeMap<(Vni, IpAddr), Option<IndividualMac>>,
+    pub(crate) addresses: BTreeMap<(Vni, IpAddr), Option<Owner>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,7 +59,7 @@ impl Outbox {
             events.extend(IndividualMac::try_from(mac).map(|mac| event(vni, mac)));
         }
         let addresses = std::iter::from_fn(|| self.addresses.pop_first()).take(BATCH);
-        events.extend(addresses.map(|((vni, ip), mac)| Event::Address(vni, ip, mac)));
+        events.extend(addresses.map(|((vni, ip), owner)| Event::Address(vni, ip, owner)));
         if is_complete && self.macs.is_empty() && std::mem::take(&mut self.is_synced_due) {
             events.push(Event::Synced);
         }

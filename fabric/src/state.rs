@@ -6,14 +6,14 @@ use std::ops::RangeBounds;
 
 use bridge_model::text::Escaped;
 use bridge_model::topology::unfit_for_host;
-use bridge_model::types::{IndividualMac, Name, Vni};
+use bridge_model::types::{Name, Vni};
 use ipnet::IpNet;
 
 use crate::facts::Facts;
 use crate::macs::Macs;
 use crate::outbox::Outbox;
 use crate::tunnels::Derived;
-use crate::{Event, Health, NextHop, RemoteMac, Sessions, Site, Update, Zone, limits};
+use crate::{Event, Health, NextHop, Owner, RemoteMac, Sessions, Site, Update, Zone, limits};
 
 /// The state of one host in one zone. It outlives the sessions of its controller.
 #[derive(Debug)]
@@ -27,8 +27,8 @@ pub struct Fabric {
     pub(crate) routes: Facts<IpNet, Vec<NextHop>, { limits::ROUTES }>,
     pub(crate) reported: Facts<String, String, { limits::PROBLEMS }>,
     pub(crate) macs: Macs,
-    /// The MAC of each IP address that this host has learned.
-    addresses: BTreeMap<(Vni, IpAddr), IndividualMac>,
+    /// The owner of each IP address that this host has learned.
+    addresses: BTreeMap<(Vni, IpAddr), Owner>,
     pub(crate) derived: Derived,
     /// Whether `derived` must be recomputed.
     pub(crate) is_outdated: bool,
@@ -188,7 +188,7 @@ impl Fabric {
     }
 
     /// Replaces the IP addresses that this host has learned.
-    pub fn set_addresses(&mut self, addresses: BTreeMap<(Vni, IpAddr), IndividualMac>) {
+    pub fn set_addresses(&mut self, addresses: BTreeMap<(Vni, IpAddr), Owner>) {
         let (old, new) = (std::mem::replace(&mut self.addresses, addresses), &self.addresses);
         if let Some(outbox) = &mut self.outbox {
             let changed = old.keys().chain(new.keys()).filter(|key| old.get(key) != new.get(key));

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use bridge_model::types::{BridgePortRef, Fid, MacAddr};
-use protocols::suppression::{Entry, Key};
+use protocols::suppression::{Entry, Key, Owner};
 use tokio::sync::oneshot;
 
 /// Selects cache entries. A field that is `None` matches all.
@@ -25,8 +25,8 @@ impl Selection {
 /// The cache's news for EVPN.
 #[derive(Debug, Default)]
 pub struct Addresses {
-    /// The version of the cache and the MAC of each address in it, unless the caller has that version.
-    pub owners: Option<(u64, Vec<(Key, MacAddr)>)>,
+    /// The version of the cache and the owner of each address in it, unless the caller has that version.
+    pub owners: Option<(u64, Vec<(Key, Owner)>)>,
     /// The addresses whose owners are due for a refresh.
     pub due: Vec<(Key, MacAddr)>,
     /// The replies to refreshes that local ports have received.

@@ -4,6 +4,7 @@ use std::fmt;
 use std::net::IpAddr;
 
 use bridge_model::types::{IndividualMac, Vni};
+use fabric::Owner;
 use ipnet::IpNet;
 
 /// The kernel device group (ASCII "SL") of all mirror devices. Devices in other groups are never changed.
@@ -95,7 +96,7 @@ pub(crate) enum Entry {
     /// A neighbour entry from a MAC/IP route. An entry that is being deleted has no MAC.
     Neighbor(IpAddr, Option<IndividualMac>),
     /// A neighbour entry of this host, of which FRR makes a MAC/IP route.
-    LocalNeighbor(IpAddr, IndividualMac),
+    LocalNeighbor(IpAddr, Owner),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -140,7 +141,7 @@ pub(crate) enum Request {
     Advertise(Vni, IfIndex, IndividualMac),
     Withdraw(Vni, IfIndex, IndividualMac),
     /// Adds a local neighbour entry to the bridge with this index.
-    Bind(Vni, IfIndex, IpAddr, IndividualMac),
+    Bind(Vni, IfIndex, IpAddr, Owner),
     Unbind(Vni, IfIndex, IpAddr),
     AddAnycast(IfIndex, IpAddr),
     DeleteAnycast(IfIndex, IpAddr),

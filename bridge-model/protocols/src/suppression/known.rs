@@ -113,9 +113,8 @@ impl Known {
 
     /// Returns whether the owner is due for a refresh (rule S9), and if so starts the next `period`.
     pub(super) fn begin_refresh(&mut self, now: Duration, period: Duration) -> bool {
-        let is_due = !self.is_seeded
-            && !is_within(self.refreshed, period, now)
-            && !is_within(self.probed, Cache::PROBING, now);
+        let is_due =
+            !is_within(self.refreshed, period, now) && !is_within(self.probed, Cache::PROBING, now);
         if is_due {
             self.refreshed = Some(now);
         }
@@ -135,14 +134,18 @@ impl Known {
         !self.is_seeded && !is_within(self.heard, ageing, now)
     }
 
+    /// Returns the owner as it was last heard or seeded, if its flag R is known.
+    pub(super) fn last_owner(&self) -> Option<Owner> {
+        Some(Owner { mac: self.mac, is_router: self.is_router? })
+    }
+
     /// Returns the owner to reply with, if it is seeded or confirmed.
     pub(super) fn owner(&self, now: Duration) -> Option<Owner> {
         let is_overdue = self.asked.is_some() && !is_within(self.asked, Cache::VERIFY_TIMEOUT, now);
         let is_confirmed = is_within(self.confirmed, Cache::CONFIRMED_FOR, now)
             && !is_overdue
             && !self.is_duplicate(now);
-        let is_router = self.is_router.filter(|_| self.is_seeded || is_confirmed)?;
-        Some(Owner { mac: self.mac, is_router })
+        self.last_owner().filter(|_| self.is_seeded || is_confirmed)
     }
 
     pub(super) fn entry(&self, key: Key, now: Duration) -> Entry {

@@ -132,9 +132,9 @@ impl Cache {
         }
         let mut is_new_owner = false;
         if let Some(known) = self.entries.get_mut(&key) {
-            let before = known.mac;
+            let before = known.last_owner();
             known.record_claim(now, message.mac, message.claim);
-            self.version += u64::from(known.mac != before);
+            self.version += u64::from(known.last_owner() != before);
             is_new_owner = known.mac == message.mac && known.is_contested(now);
             actions.extend(publish(key, known, now));
         }
@@ -166,7 +166,6 @@ impl Cache {
         let count = self.learned.entry(key.fid).or_default();
         if *count < Self::CAPACITY_OF_DOMAIN {
             *count += 1;
-            self.version += 1;
             self.entries.insert(key, Known::new(mac));
         }
     }
@@ -215,7 +214,10 @@ impl Cache {
             None | Some(true) => {}
         }
         let known = self.entries.entry(key).or_insert_with(|| Known::new(mac));
-        known.seed(&Seeded { key, mac, is_router: key.ip.is_ipv4().then_some(false) });
+        // Flag R comes only from the owner's own messages, because not every VTEP sets it in its routes.
+        let heard =
+            known.last_owner().filter(|owner| owner.mac == mac).map(|owner| owner.is_router);
+        known.seed(&Seeded { key, mac, is_router: heard.or(key.ip.is_ipv4().then_some(false)) });
         publish(key, known, now)
     }
 
@@ -244,15 +246,18 @@ impl Cache {
         doubted.filter_map(unconfirm).collect()
     }
 
-    /// Yields the learned addresses whose owners are due for a [refresh], and counts each as asked.
+    /// Yields the addresses whose owners are due for a [refresh], and counts each as asked. Of the seeds, only the site's
+    /// IPv6 addresses are refreshed, for their flag R.
     pub fn refreshes(
         &mut self,
         now: Duration,
         ageing: impl Fn(Fid) -> Option<Duration>,
     ) -> impl Iterator<Item = (Key, MacAddr)> {
+        let seeds = &self.seeds;
         self.entries.iter_mut().filter_map(move |(key, known)| {
             let period = ageing(key.fid)? / Self::REFRESHES;
-            known.begin_refresh(now, period).then_some((*key, known.mac))
+            let is_refreshed = !known.is_seeded || (key.ip.is_ipv6() && seeds.contains(*key));
+            (is_refreshed && known.begin_refresh(now, period)).then_some((*key, known.mac))
         })
     }
 
@@ -268,9 +273,10 @@ impl Cache {
         self.entries.iter().map(move |(key, known)| known.entry(*key, now))
     }
 
-    /// The MAC that last had each address, whether or not it is confirmed.
-    pub fn owners(&self) -> impl Iterator<Item = (Key, MacAddr)> {
-        self.entries.iter().map(|(key, known)| (*key, known.mac))
+    /// The last owner of each address, whether or not it is confirmed. An IPv6 address is left out while its flag R is
+    /// unknown: an answer with a wrong flag deletes the asker's default route (RFC 4861 section 7.2.5).
+    pub fn owners(&self) -> impl Iterator<Item = (Key, Owner)> {
+        self.entries.iter().filter_map(|(key, known)| Some((*key, known.last_owner()?)))
     }
 
     /// A number that is the same for as long as [`Self::owners`] is.

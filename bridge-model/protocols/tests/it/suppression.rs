@@ -483,12 +483,65 @@ fn doubted_address_is_kept_but_not_answered() {
 #[test]
 fn address_that_was_heard_outlasts_its_binding() {
     let (mut host, key) = (Host::default(), Key { fid: WEB, ip: V4.parse().unwrap() });
-    let bind = |host: &mut Host, mac| {
-        let action = host.cache.bind(host.now, key, mac);
-        host.act(action.into_iter().collect());
-    };
-    bind(&mut host, Some(mac(1)));
+    host.bind(V4, Some(mac(1)));
     host.receive(&reply(1));
-    bind(&mut host, None);
+    host.bind(V4, None);
     assert_eq!((host.answer(V4), host.refreshes()), (None, vec![(key, mac(1))]));
+}
+
+impl Host {
+    fn bind(&mut self, address: &str, mac: Option<MacAddr>) {
+        let action = self.cache.bind(self.now, Key { fid: WEB, ip: address.parse().unwrap() }, mac);
+        self.act(action.into_iter().collect());
+    }
+
+    /// Returns the last byte of the MAC that EVPN advertises for [`V6`], and flag R.
+    fn advertised(&self) -> Option<(u8, bool)> {
+        let (_, owner) = self.cache.owners().find(|(key, _)| key.ip.to_string() == V6)?;
+        Some((owner.mac.octets()[5], owner.is_router))
+    }
+}
+
+#[test]
+fn s9_ipv6_address_is_advertised_with_its_latest_flag_r_and_not_without_one() {
+    let mut host = Host::default();
+    for (frame, expected) in [
+        (solicitation(1, V6, "fe80::9"), None),
+        (advertisement(1, HOST), Some((1, false))),
+        (router_advertisement(1, 255), Some((1, true))),
+        (solicitation(1, V6, "fe80::9"), Some((1, true))),
+        (advertisement_with(1, 0, None), Some((1, false))),
+        (solicitation(2, V6, "fe80::9"), None),
+        (advertisement(2, ROUTER), Some((2, true))),
+    ] {
+        let before = (host.advertised(), host.cache.version());
+        host.receive(&frame);
+        assert_eq!(host.advertised(), expected);
+        assert_eq!(host.cache.version() != before.1, expected != before.0);
+    }
+}
+
+#[test]
+fn s9_owner_of_an_ipv6_seed_is_asked_for_its_flag_r() {
+    let mut host = Host::default();
+    host.seed(&[(1, "addresses: [10.0.0.1, 'fe80::1']")]);
+    host.bind("fe80::2", Some(mac(2)));
+    let key = Key { fid: WEB, ip: V6.parse().unwrap() };
+    assert_eq!((host.advertised(), host.refreshes()), (None, vec![(key, mac(1))]));
+    host.receive(&advertisement(1, ROUTER));
+    assert_eq!(host.advertised(), Some((1, true)));
+}
+
+#[test]
+fn binding_has_the_flag_r_that_its_own_mac_has_sent() {
+    let mut host = Host::with_frames(&[advertisement(1, ROUTER)]);
+    host.bind(V6, Some(mac(1)));
+    assert_eq!(host.answer(V6), Some((1, true)));
+    host.bind(V6, Some(mac(2)));
+    assert_eq!(host.answer(V6), None);
+    host.receive(&advertisement(2, ROUTER));
+    assert_eq!(host.answer(V6), Some((2, true)));
+    // After a takeover, this host advertises the address itself.
+    host.bind(V6, None);
+    assert_eq!(host.advertised(), Some((2, true)));
 }

@@ -4,7 +4,7 @@
 //! has the addresses before it takes over.
 
 use bridge_model::types::{BridgePortId, BridgePortRef, Fid, IndividualMac, MacAddr};
-use fabric::Fabric;
+use fabric::{Fabric, Owner};
 use protocols::suppression::{Key, refresh};
 use tokio::sync::oneshot::{self, Receiver, error::TryRecvError};
 
@@ -37,10 +37,12 @@ impl AddressSync {
         };
         self.reply = None;
         if let Some((version, owners)) = owners {
-            let owners =
-                owners.into_iter().filter(|(key, mac)| !is_refused(shared, ports, *key, *mac));
-            let owners = owners.filter_map(|(Key { fid, ip }, mac)| {
-                Some(((*ports.vnis.get(&fid)?, ip), IndividualMac::try_from(mac).ok()?))
+            let owners = owners
+                .into_iter()
+                .filter(|(key, owner)| !is_refused(shared, ports, *key, owner.mac));
+            let owners = owners.filter_map(|(Key { fid, ip }, owner)| {
+                let mac = IndividualMac::try_from(owner.mac).ok()?;
+                Some(((*ports.vnis.get(&fid)?, ip), Owner { mac, is_router: owner.is_router }))
             });
             fabric.set_addresses(owners.collect());
             self.version = Some(version);

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
 use bridge_model::types::{IndividualMac, Vni};
+use fabric::Owner;
 
 use super::Adapter;
-use super::mirror::Side;
 use crate::kernel::{Device, Request, Role};
 
 const BATCH: usize = 4096;
@@ -17,7 +17,7 @@ const BATCH: usize = 4096;
 /// The addresses that the host has learned, of local and of remote MACs.
 #[derive(Debug, Default)]
 pub(super) struct State {
-    owners: BTreeMap<(Vni, IpAddr), IndividualMac>,
+    owners: BTreeMap<(Vni, IpAddr), Owner>,
     /// Reverse index of `owners`.
     by_mac: BTreeSet<(Vni, IndividualMac, IpAddr)>,
     /// Addresses whose MAC or its place was learned more recently than any route for them. Only these replace a remote
@@ -43,15 +43,15 @@ impl State {
 }
 
 impl Adapter {
-    pub(super) fn set_address(&mut self, vni: Vni, ip: IpAddr, mac: Option<IndividualMac>) {
+    pub(super) fn set_address(&mut self, vni: Vni, ip: IpAddr, owner: Option<Owner>) {
         let state = &mut self.addresses;
         if let Some(former) = state.owners.remove(&(vni, ip)) {
-            state.by_mac.remove(&(vni, former, ip));
+            state.by_mac.remove(&(vni, former.mac, ip));
             state.fresh.remove(&(vni, ip));
         }
-        if let Some(mac) = mac {
-            state.owners.insert((vni, ip), mac);
-            state.by_mac.insert((vni, mac, ip));
+        if let Some(owner) = owner {
+            state.owners.insert((vni, ip), owner);
+            state.by_mac.insert((vni, owner.mac, ip));
             state.fresh.insert((vni, ip));
         }
         self.changed.neighbors.insert((vni, ip));
@@ -77,17 +77,16 @@ impl Adapter {
         self.port(vni).filter(|_| self.export.may_change(vni))?;
         let bridge = self.mirror.link(Device(vni, Role::Bridge))?.index;
         let owner = self.addresses.owners.get(&(vni, ip)).copied();
-        let entry = self.mirror.neighbor(vni, ip);
-        let Some(mac) = owner.filter(|mac| self.export.is_local(vni, *mac)) else {
-            return matches!(entry, Some((_, Side::Local)))
-                .then_some(Request::Unbind(vni, bridge, ip));
+        let advertised = self.mirror.local_neighbor(vni, ip);
+        let Some(owner) = owner.filter(|owner| self.export.is_local(vni, owner.mac)) else {
+            return advertised.map(|_| Request::Unbind(vni, bridge, ip));
         };
         let is_fresh = self.addresses.fresh.remove(&(vni, ip));
-        let is_due = match entry {
-            None => true,
-            Some((known, Side::Local)) => known != mac,
-            Some((_, Side::Remote | Side::Sticky)) => is_fresh,
+        let is_due = if self.mirror.has_remote_neighbor(vni, ip) {
+            is_fresh
+        } else {
+            advertised != Some(owner)
         };
-        is_due.then_some(Request::Bind(vni, bridge, ip, mac))
+        is_due.then_some(Request::Bind(vni, bridge, ip, owner))
     }
 }

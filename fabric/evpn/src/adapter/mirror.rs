@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
 use bridge_model::types::{IndividualMac, Vni};
-use fabric::RemoteMac;
+use fabric::{Owner, RemoteMac};
 
 use crate::kernel::{Device, Entry, FdbNextHop, IfIndex, Link, Object, Role, Target};
 
@@ -39,7 +39,7 @@ struct Tables {
     owners: BTreeMap<IpAddr, IndividualMac>,
     /// Reverse index of `owners`, by MAC.
     addresses: BTreeSet<(IndividualMac, IpAddr)>,
-    local_neighbors: BTreeMap<IpAddr, IndividualMac>,
+    local_neighbors: BTreeMap<IpAddr, Owner>,
 }
 
 #[derive(Debug, Default)]
@@ -76,11 +76,14 @@ impl Mirror {
         self.tables.get(&vni)?.sides.get(&mac).copied()
     }
 
-    /// The MAC of an address in the neighbour table, and whether the entry is this host's or FRR's.
-    pub(super) fn neighbor(&self, vni: Vni, ip: IpAddr) -> Option<(IndividualMac, Side)> {
-        let tables = self.tables.get(&vni)?;
-        let local = tables.local_neighbors.get(&ip).map(|mac| (*mac, Side::Local));
-        local.or_else(|| Some((*tables.owners.get(&ip)?, Side::Remote)))
+    /// This host's entry for an address in the neighbour table.
+    pub(super) fn local_neighbor(&self, vni: Vni, ip: IpAddr) -> Option<Owner> {
+        self.tables.get(&vni)?.local_neighbors.get(&ip).copied()
+    }
+
+    /// Whether the neighbour table has the address from a MAC/IP route.
+    pub(super) fn has_remote_neighbor(&self, vni: Vni, ip: IpAddr) -> bool {
+        self.tables.get(&vni).is_some_and(|tables| tables.owners.contains_key(&ip))
     }
 
     pub(super) fn local_neighbors(&self) -> impl Iterator<Item = (Vni, IpAddr)> {
@@ -239,8 +242,8 @@ impl Mirror {
             (Role::Bridge, Entry::Neighbor(ip, mac)) => {
                 tables.set_neighbor((vni, ip), None, mac.filter(|_| is_present), changed);
             }
-            (Role::Bridge, Entry::LocalNeighbor(ip, mac)) => {
-                tables.set_neighbor((vni, ip), is_present.then_some(mac), None, changed);
+            (Role::Bridge, Entry::LocalNeighbor(ip, owner)) => {
+                tables.set_neighbor((vni, ip), is_present.then_some(owner), None, changed);
             }
             _ => {}
         }
@@ -251,7 +254,7 @@ impl Tables {
     fn set_neighbor(
         &mut self,
         (vni, ip): (Vni, IpAddr),
-        local: Option<IndividualMac>,
+        local: Option<Owner>,
         remote: Option<IndividualMac>,
         changed: &mut Changed,
     ) {

@@ -48,7 +48,7 @@ impl Adapter {
                 self.export.add(vni, mac);
                 self.claim_addresses(vni, mac);
             }
-            Event::Address(vni, ip, mac) => self.set_address(vni, ip, mac),
+            Event::Address(vni, ip, owner) => self.set_address(vni, ip, owner),
             Event::MacGone(vni, mac) => self.export.remove(vni, mac),
             Event::Synced => self.export.complete(self.mirror.local_macs()),
         }

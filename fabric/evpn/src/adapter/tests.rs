@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use bridge_model::types::{IndividualMac, MacAddr, Vni};
-use fabric::{Bridge, Event, Health, NextHop, RemoteMac, Sessions, Site, Update};
+use fabric::{Bridge, Event, Health, NextHop, Owner, RemoteMac, Sessions, Site, Update};
 use nix::errno::Errno;
 
 use super::anycast::MISSES;
@@ -37,6 +37,10 @@ fn vni() -> Vni {
 
 fn mac() -> IndividualMac {
     MacAddr::new([2, 0, 0, 0, 0, 1]).try_into().unwrap()
+}
+
+fn owner() -> Owner {
+    Owner { mac: mac(), is_router: false }
 }
 
 fn site() -> Site {
@@ -169,15 +173,15 @@ fn peer_withdrawal_is_reported_after_two_successful_frr_probes() {
 fn address_is_advertised_while_its_mac_is_local_and_yields_to_a_newer_route() {
     let mut rig = Rig::up();
     let (bind, unbind) =
-        (Request::Bind(vni(), BRIDGE, ip(50), mac()), Request::Unbind(vni(), BRIDGE, ip(50)));
-    let local = || [bridged(PORT), Object::Entry(BRIDGE, Entry::LocalNeighbor(ip(50), mac()))];
-    assert_eq!(rig.event(Event::Address(vni(), ip(50), Some(mac()))), []);
+        (Request::Bind(vni(), BRIDGE, ip(50), owner()), Request::Unbind(vni(), BRIDGE, ip(50)));
+    let local = || [bridged(PORT), Object::Entry(BRIDGE, Entry::LocalNeighbor(ip(50), owner()))];
+    assert_eq!(rig.event(Event::Address(vni(), ip(50), Some(owner()))), []);
     assert_eq!(rig.event(Event::Mac(vni(), mac())), [Request::Advertise(vni(), PORT, mac()), bind]);
     rig.add(local());
     assert_eq!(rig.requests(), []);
     assert_eq!(rig.event(Event::Address(vni(), ip(50), None)), [unbind]);
 
-    rig.event(Event::Address(vni(), ip(50), Some(mac())));
+    rig.event(Event::Address(vni(), ip(50), Some(owner())));
     let vm = MacAddr::new([2, 0, 0, 0, 0, 2]).try_into().unwrap();
     rig.add([Object::Entry(BRIDGE, Entry::Neighbor(ip(50), Some(vm)))]);
     assert_eq!(rig.requests(), []);
@@ -190,18 +194,32 @@ fn address_is_advertised_while_its_mac_is_local_and_yields_to_a_newer_route() {
 }
 
 #[test]
+fn address_is_advertised_again_when_its_flag_r_differs_from_the_kernels() {
+    let (mut rig, ip) = (Rig::up(), "fe80::1".parse().unwrap());
+    rig.event(Event::Mac(vni(), mac()));
+    rig.add([bridged(PORT), Object::Entry(BRIDGE, Entry::LocalNeighbor(ip, owner()))]);
+    for is_router in [true, false] {
+        let owner = Owner { is_router, ..owner() };
+        let requests = rig.event(Event::Address(vni(), ip, Some(owner)));
+        assert_eq!(requests, [Request::Bind(vni(), BRIDGE, ip, owner)]);
+        rig.add([Object::Entry(BRIDGE, Entry::LocalNeighbor(ip, owner))]);
+        assert_eq!(rig.requests(), []);
+    }
+}
+
+#[test]
 fn kernel_without_ipv6_still_gets_ipv4_addresses() {
     let mut rig = Rig::up();
     rig.event(Event::Mac(vni(), mac()));
     rig.add([bridged(PORT)]);
-    let [bind] = rig.event(Event::Address(vni(), "fd00::1".parse().unwrap(), Some(mac())))[..]
+    let [bind] = rig.event(Event::Address(vni(), "fd00::1".parse().unwrap(), Some(owner())))[..]
     else {
         panic!("one request is due");
     };
     rig.adapter.refused(rig.now, bind, Errno::EINVAL);
 
-    let requests = rig.event(Event::Address(vni(), ip(50), Some(mac())));
-    assert_eq!(requests, [Request::Bind(vni(), BRIDGE, ip(50), mac())]);
+    let requests = rig.event(Event::Address(vni(), ip(50), Some(owner())));
+    assert_eq!(requests, [Request::Bind(vni(), BRIDGE, ip(50), owner())]);
 }
 
 #[test]

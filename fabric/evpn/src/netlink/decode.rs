@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use bridge_model::types::MacAddr;
+use fabric::Owner;
 use ipnet::IpNet;
 use netlink_packet_core::{NLA_HEADER_SIZE, NetlinkBuffer, NlasIterator, parse_ip};
 
@@ -111,7 +112,10 @@ fn entry(payload: &[u8]) -> Option<Object> {
     let is_permanent = u16::from_ne_bytes([state_0, state_1]) & libc::NUD_PERMANENT != 0;
     let entry = if family != uapi::AF_BRIDGE {
         match (mac, flags & uapi::NTF_EXT_LEARNED != 0) {
-            (Some(mac), false) if is_permanent => Entry::LocalNeighbor(destination?, mac),
+            (Some(mac), false) if is_permanent => {
+                let is_router = flags & libc::NTF_ROUTER != 0;
+                Entry::LocalNeighbor(destination?, Owner { mac, is_router })
+            }
             (mac, is_remote) => Entry::Neighbor(destination?, mac.filter(|_| is_remote)),
         }
     } else if attributes.get(uapi::NDA_MASTER).is_some() {

@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use bridge_model::types::IndividualMac;
+use fabric::Owner;
 use netlink_packet_core::{
     DefaultNla, Emitable, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE, NLM_F_REQUEST,
     NetlinkHeader,
@@ -29,8 +30,8 @@ pub(super) fn request(request: Request, sequence: u32) -> Vec<u8> {
         }
         Request::Advertise(_, port, mac) => one(libc::RTM_NEWNEIGH, upsert, entry(port, mac)),
         Request::Withdraw(_, port, mac) => one(libc::RTM_DELNEIGH, 0, entry(port, mac)),
-        Request::Bind(_, bridge, ip, mac) => {
-            one(libc::RTM_NEWNEIGH, upsert, neighbor(bridge, ip, Some(mac)))
+        Request::Bind(_, bridge, ip, owner) => {
+            one(libc::RTM_NEWNEIGH, upsert, neighbor(bridge, ip, Some(owner)))
         }
         Request::Unbind(_, bridge, ip) => one(libc::RTM_DELNEIGH, 0, neighbor(bridge, ip, None)),
         Request::AddAnycast(tap, address) => {
@@ -133,16 +134,17 @@ fn entry(port: IfIndex, mac: IndividualMac) -> Vec<u8> {
 }
 
 /// Encodes an `ndmsg` for a neighbour entry. It is permanent, so the kernel neither probes it nor counts it against
-/// `gc_thresh3`.
-fn neighbor(bridge: IfIndex, ip: IpAddr, mac: Option<IndividualMac>) -> Vec<u8> {
+/// `gc_thresh3`. FRR takes the route's flag R from `NTF_ROUTER`.
+fn neighbor(bridge: IfIndex, ip: IpAddr, owner: Option<Owner>) -> Vec<u8> {
     let (family, address) = match ip {
         IpAddr::V4(ip) => (uapi::AF_INET, bytes(libc::NDA_DST, &ip.octets())),
         IpAddr::V6(ip) => (uapi::AF_INET6, bytes(libc::NDA_DST, &ip.octets())),
     };
     let mut attributes = vec![address];
-    attributes.extend(mac.map(|mac| bytes(libc::NDA_LLADDR, &mac.get().octets())));
+    attributes.extend(owner.map(|owner| bytes(libc::NDA_LLADDR, &owner.mac.get().octets())));
+    let flags = if owner.is_some_and(|owner| owner.is_router) { libc::NTF_ROUTER } else { 0 };
     let state = libc::NUD_PERMANENT.to_ne_bytes();
-    [&[family, 0, 0, 0][..], &bridge.to_ne_bytes(), &state, &[0, 0], &emitted(&&attributes[..])]
+    [&[family, 0, 0, 0][..], &bridge.to_ne_bytes(), &state, &[flags, 0], &emitted(&&attributes[..])]
         .concat()
 }
 

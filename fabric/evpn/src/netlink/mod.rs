@@ -197,6 +197,8 @@ mod tests {
     use std::net::IpAddr;
     use std::process::Command;
 
+    use bridge_model::types::{MacAddr, Vni};
+    use fabric::Owner;
     use nix::sched::{CloneFlags, unshare};
 
     use super::Client;
@@ -218,7 +220,7 @@ mod tests {
         unshare(CloneFlags::CLONE_NEWNET).expect("tests of the kernel's tables run as root");
         let mut client = Client::open().unwrap();
         for (vni, own, far) in [(4, "192.0.2.1", "192.0.2.9"), (6, "2001:db8::1", "2001:db8::9")] {
-            let device = Device(bridge_model::types::Vni::new(vni).unwrap(), Role::Vxlan);
+            let device = Device(Vni::new(vni).unwrap(), Role::Vxlan);
             let endpoint = Endpoint { address: own.parse().unwrap(), udp_port: 4789 };
             let add = [Request::Create(device, endpoint), Request::AddAnycast(1, endpoint.address)];
             assert_eq!(client.execute(&add).unwrap(), []);
@@ -238,6 +240,22 @@ mod tests {
             );
             assert_eq!(client.execute(&[Request::DeleteAnycast(1, endpoint.address)]).unwrap(), []);
             assert!(!objects(&mut client).contains(&anycast));
+        }
+    }
+
+    #[test]
+    fn flag_r_of_a_neighbour_is_set_cleared_and_read_back() {
+        unshare(CloneFlags::CLONE_NEWNET).expect("tests of the kernel's tables run as root");
+        let add = "link add name v0 index 7 type veth peer name v1";
+        assert!(Command::new("ip").args(add.split(' ')).status().unwrap().success());
+        let mut client = Client::open().unwrap();
+        let (vni, ip) = (Vni::new(1).unwrap(), "fe80::1".parse().unwrap());
+        let mac = MacAddr::new([2, 0, 0, 0, 0, 1]).try_into().unwrap();
+        for is_router in [true, false, true] {
+            let owner = Owner { mac, is_router };
+            assert_eq!(client.execute(&[Request::Bind(vni, 7, ip, owner)]).unwrap(), []);
+            let all = objects(&mut client);
+            assert!(all.contains(&Object::Entry(7, Entry::LocalNeighbor(ip, owner))), "{all:?}");
         }
     }
 
