@@ -39,7 +39,7 @@ _COUNTS = re.compile(r"^(?:test result: \w+\. )?(\d+) passed[,;] (\d+) failed(?:
 _EXECUTED_PAGES = ("docs/setup/vms.md", "docs/reference/failover-cases.md")
 _CONTROLLER_PARTS = {"evpn": "evpn_lease evpn_mlag evpn_restart", "ovn": "ovn_lease ovn_mlag"}
 # Each guards a single component, and costs a long build or a VM.
-_ON_REQUEST = re.compile(r"fuzz/.*|appliance/(?!install$).*|upgrade/0\.[123]\.0")
+_ON_REQUEST = re.compile(r"fuzz/.*|appliance/(?!install$).*|upgrade/0\.[1-4]\.0")
 # Sluice's other variables could narrow a step, or point it at another tree's programs.
 _INHERITED = ("SLUICE_COMPAT", "SLUICE_DEBIAN_MIRROR")
 
@@ -72,7 +72,8 @@ def all_steps(root: Path) -> list[Step]:
         "restart": "./scripts/soak restart",
         **{f"fabric/{name}": f"./scripts/soak fabric {parts}" for name, parts in _CONTROLLER_PARTS.items()},
         "switches": "./scripts/soak switches",
-        **{f"upgrade/{release}": f"./scripts/soak upgrade {release}" for release in ("0.4.0", "0.3.0", "0.2.0", "0.1.0")},
+        **{f"upgrade/{release}": f"./scripts/soak upgrade {release}"
+           for release in ("0.5.0", "0.4.0", "0.3.0", "0.2.0", "0.1.0")},
         **{f"delays/{half}": f"./scripts/soak delays {seed} {half}" for half in ("rust", "lab")},
         # Its daemon runs on this machine.
         "appliance/vm": "./scripts/soak appliance vm"}
