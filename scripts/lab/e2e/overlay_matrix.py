@@ -9,7 +9,7 @@ OCTETS = 100_000_000
 UNDERLAYS = (1500, 1600, 9000)
 
 
-def run(report, octets=OCTETS):
+def run(report):
     """Every kind, underlay, inner IP version, direction and pair of stations; then jumbo inside."""
     for mtu in UNDERLAYS:
         report.title(f"Everything with everything, underlay of {mtu} octets")
@@ -28,7 +28,7 @@ def run(report, octets=OCTETS):
                 for one, other in (("server", "vm2"), ("vm2", "server"), ("vm1", "vm4"),
                                    ("vm4", "vm2")):
                     for inner in (4, 6):
-                        _transfer(report, net, f"{kind} over IPv{family}", one, other, inner, octets)
+                        _transfer(report, net, f"{kind} over IPv{family}", one, other, inner, OCTETS)
                 net.balanced()
 
 

@@ -1,15 +1,17 @@
 """Ping and bulk TCP between a server in a VLAN and a machine behind a tunnel."""
 
+from ..parts import Part, Tier
 from .overlay import Overlay
 
-OCTETS = 10_000_000  # ./scripts/soak overlay sends more
+PART = Part(command="soak overlay", tier=Tier.LONG)
+OCTETS = 10_000_000  # `overlay_matrix` sends more
 # What an encapsulated packet has around the inner packet: outer IP, UDP and VXLAN or GRE with key,
 # inner Ethernet.
 OVERHEAD = {("vxlan", 4): 50, ("vxlan", 6): 70, ("gre", 4): 42, ("gre", 6): 62}
 JUMBO = 9000
 
 
-def run(report, combinations=None, octets=OCTETS):
+def run(report):
     """Every kind and IP version, over an underlay of 1500 octets and one of 9000."""
     for mtu in (1500, JUMBO):
         report.title(f"Server and machine across VLAN and tunnel, underlay of {mtu} octets")
@@ -18,8 +20,8 @@ def run(report, combinations=None, octets=OCTETS):
             net.host("cn-2", 2, machines={"vm2": 102})
             net.zone["ipVersion"] = "ipv4"
             net.start()
-            for kind, family in combinations or OVERHEAD:
-                _combination(report, net, kind, family, octets)
+            for kind, family in OVERHEAD:
+                _combination(report, net, kind, family, OCTETS)
 
 
 def _combination(report, net, kind, family, octets):

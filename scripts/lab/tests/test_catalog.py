@@ -1,6 +1,7 @@
 """Every part of the end-to-end tests is run by ./scripts/test, or is listed as left out."""
 
 import unittest
+from pathlib import Path
 
 from lab.e2e import catalog
 from lab.parts import Part, Tier
@@ -14,6 +15,10 @@ class CatalogTest(unittest.TestCase):
     def test_parts_are_found_and_shared_modules_are_not(self):
         self.assertLessEqual({"demo", "chaos_lease"}, set(self.parts))
         self.assertFalse({"rig", "chaos", "aftermath", "catalog"} & set(self.parts))
+
+    def test_each_module_that_declares_a_part_is_found(self):
+        modules = Path(catalog.__file__).parent.glob("*.py")
+        self.assertLessEqual({path.stem for path in modules if "\nPART = " in path.read_text()}, set(self.parts))
 
     def test_each_part_runs_or_is_listed(self):
         listed = {name for line in catalog.left_out(self.parts) for name in line.partition(": ")[2].split(", ")}
