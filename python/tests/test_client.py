@@ -34,7 +34,7 @@ class ClientTest(unittest.TestCase):
         cls.trio = cls.enterClassContext(Trio(Report(), bfd=SLOW_BFD))
         cls.ca, cls.cert, cls.key = cls.trio.certificate("me", "provisioner")
         cls.endpoints = [cls.trio.endpoint(name) for name in NAMES]
-        space = cls.trio.lab.namespace("client")
+        space = cls.trio.lab.quiet_namespace("client")
         cls.trio.management.attach("client", 30, space)
         # gRPC's threads start with the first channel, and inherit the namespace.
         cls.enterClassContext(inside(space))

@@ -14,7 +14,7 @@ _STATE = "find /etc/sluice /var/lib/sluice /run/sluice-vm -type f | sort"
 
 def run(bench: Bench) -> None:
     lane = Lane(bench.lab, "igb", "igb")
-    management = Nic(_MANAGEMENT, "igb", Cable.tap(bench.lab, bench.lab.namespace(_MANAGEMENT), _MANAGEMENT))
+    management = Nic(_MANAGEMENT, "igb", Cable.tap(bench.lab, bench.lab.quiet_namespace(_MANAGEMENT), _MANAGEMENT))
     gateway = Appliance(bench, Hardware([*lane.nics, management], has_iommu=True))
     vm = gateway.vm
     gateway.boot()

@@ -65,7 +65,7 @@ class _Switch:
 
 def _station(lab: Lab, name: str, number: int) -> tuple[Station, Nic]:
     """A network stack of this machine, and the NIC that it is cabled to. All are in one subnet, so only VLANs part them."""
-    namespace = lab.namespace(name)
+    namespace = lab.quiet_namespace(name)
     nic = Nic(name, VIRTIO, Cable.tap(lab, namespace, "eth0"))
     return Station(lab, name, number, namespace), nic
 

@@ -40,7 +40,7 @@ class Lane:
 
     def __init__(self, lab: Lab, name: str, trunk_model: str, access_model: str | None = None) -> None:
         self.name, self.trunk, self.access = name, f"{name}-t", f"{name}-a"
-        namespace = lab.namespace(name)
+        namespace = lab.quiet_namespace(name)
         self.nics = [Nic(self.trunk, trunk_model, Cable.tap(lab, namespace, "trunk")),
                      Nic(self.access, access_model or trunk_model, Cable.tap(lab, namespace, "access"))]
         self._trunk, self._access = Port(namespace, "trunk"), Port(namespace, "access")

@@ -40,7 +40,7 @@ class Wire:
     """A NIC of the gateway, and the tap behind it."""
 
     def __init__(self, lab: Lab, name: str, model: str) -> None:
-        namespace = lab.namespace(name)
+        namespace = lab.quiet_namespace(name)
         self.name, self.nic = name, Nic(name, model, Cable.tap(lab, namespace, "wire"))
         self.port = Port(namespace, "wire")
         lab.on_close(self.port.close)

@@ -98,7 +98,7 @@ def run(bench: Bench) -> None:
     sockets.chmod(0o1775)
     sockets.parent.chmod(0o711)
 
-    host, behind = lab.namespace("gw"), lab.namespace("server")
+    host, behind = lab.quiet_namespace("gw"), lab.quiet_namespace("server")
     lab.veth((host, "server"), (behind, "eth0"))
     server = Station(lab, "server", 1, behind, capture=False)
     gateway = Gateway(lab, host, {"server": {"kind": "af_packet"},

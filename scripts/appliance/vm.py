@@ -59,7 +59,7 @@ class Vm:
         inherited = [nic.cable.descriptor for nic in hardware.nics if nic.cable.descriptor is not None]
         with self._console.open("wb") as console, self._monitor.far_end as monitor, self._agent.far_end as agent:
             self.process: subprocess.Popen[bytes] = lab.spawn(
-                lab.namespace(f"qemu-{name}"), *self._command(image, launch or Launch()), cwd=CACHE,
+                lab.quiet_namespace(f"qemu-{name}"), *self._command(image, launch or Launch()), cwd=CACHE,
                 stdin=subprocess.DEVNULL, stdout=console, stderr=console,
                 pass_fds=[monitor.fileno(), agent.fileno(), *inherited])
         lab.on_close(self._monitor.close)

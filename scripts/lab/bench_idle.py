@@ -36,7 +36,7 @@ def _at_rest(rows: dict[str, list[str]], seconds: float) -> dict[str, Usage]:
 
 def _alone(seconds: float) -> dict[str, Usage]:
     with Lab() as lab:
-        space, stations = lab.namespace("gw-a"), lab.namespace("stations")
+        space, stations = lab.quiet_namespace("gw-a"), lab.quiet_namespace("stations")
         for name in ("trunk", "guest"):
             lab.veth((space, name), (stations, name))
         gateway = Gateway(lab, space, {name: {"kind": "af_packet"} for name in ("trunk", "guest")})
@@ -62,7 +62,7 @@ def _pair(seconds: float) -> dict[str, Usage]:
 
 def _bfd(seconds: float) -> dict[str, Usage]:
     with Lab() as lab:
-        fabric, space = Fabric(lab), lab.namespace("gw-a")
+        fabric, space = Fabric(lab), lab.quiet_namespace("gw-a")
         leg = fabric.attach("gw-a", 1, space, capture=False)
         peers = BfdPeers(fabric.space, leg.v4, PEERS)
         lab.on_close(peers.close)

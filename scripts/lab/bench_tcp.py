@@ -35,7 +35,7 @@ class Sluice:
     name = "Sluice"
 
     def __init__(self, lab: Lab, cpu: int) -> None:
-        self._namespace = lab.namespace("switch")
+        self._namespace = lab.quiet_namespace("switch")
         interfaces = {port: {"kind": "vhost-user", "role": "client", "socket": lab.path(port), "tso": True}
                       for port in PORTS}
         gateway = Gateway(lab, self._namespace, interfaces)
@@ -65,7 +65,7 @@ class OpenVswitch:
     def __init__(self, lab: Lab, cpu: int) -> None:
         self._env = {**os.environ, "OVS_RUNDIR": lab.path(""), "RUNTIME_DIRECTORY": lab.path("")}
         self._control = lab.path("vswitchd.ctl")
-        namespace, database = lab.namespace("switch"), lab.path("conf.db")
+        namespace, database = lab.quiet_namespace("switch"), lab.path("conf.db")
         run("ovsdb-tool", "create", database, "/usr/share/openvswitch/vswitch.ovsschema")
         lab.spawn(namespace, "ovsdb-server", database, f"--remote=punix:{lab.path('db.sock')}", "-vconsole:err",
                   env=self._env)

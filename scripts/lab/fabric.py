@@ -6,15 +6,19 @@ route. Segment: one Ethernet segment, on which hosts reach each other directly. 
 captured at the fabric's end of it.
 """
 
-import contextlib
 import dataclasses
+import pathlib
+import re
+import subprocess
+import time
 
 from .capture import Port
-from .netns import PATIENCE, inside, run, write_sysctl
+from .netns import PATIENCE, Lab, inside, run, write_sysctl
 
 SEGMENT = 0  # the third octet of the addresses of a segment
 ROUTER = 254  # the last octet of the fabric's own addresses
-_SOLICITATIONS = 3  # the kernel's default, one a second
+# What ping says when its own kernel has given up asking for the neighbour.
+_UNRESOLVED = re.compile("Destination Host Unreachable|Address unreachable")
 
 
 @dataclasses.dataclass(frozen=True)
@@ -63,7 +67,7 @@ class Fabric:
         self.lab = lab
         self.routed = routed
         self.mtu = mtu
-        self.space = lab.namespace(name)
+        self.space = lab.quiet_namespace(name)
         self.legs = {}
         self._ports = {}
         with inside(self.space):
@@ -112,7 +116,7 @@ class Fabric:
         return leg
 
     def _narrow(self, name, namespace, device, mtu, narrow):
-        between = self.lab.namespace(f"{name}-switch")
+        between = self.lab.quiet_namespace(f"{name}-switch")
         run("ip", "-n", between, "link", "add", "name", "switch", "mtu", mtu, "type", "bridge",
             "mcast_snooping", 0)
         run("ip", "-n", between, "link", "set", "switch", "up")
@@ -138,9 +142,9 @@ class Fabric:
         """Pulls the cable of a host, or plugs it in."""
         run("ip", "-n", self.space, "link", "set", name, "up" if up else "down")
 
-    def kernel_host(self, name, number, device="up0", mtu=None, capture=True):
+    def kernel_host(self, name, number, device="up0", mtu=None, capture=True, quiet=False):
         """A host whose own kernel speaks IP on the fabric."""
-        namespace = self.lab.namespace(name)
+        namespace = self.lab.namespace(name, quiet=quiet)
         leg = self.attach(name, number, namespace, device, mtu, capture)
         join(leg)
         return leg
@@ -164,12 +168,14 @@ def add_address(namespace, device, prefix):
 
 
 def enable_ipv6(namespace, device, forwarding=False):
-    """IPv6 on one device, with the addresses that it is given and no others.
+    """IPv6 on one device of a quiet namespace, with the addresses that it is given and no others.
 
-    A router has a link-local address besides: it solicits neighbours from that.
+    A device that has IPv6 keeps its settings. A router has a link-local address besides: it solicits neighbours from that.
     """
     with inside(namespace):
         base = f"net/ipv6/conf/{device}"
+        if pathlib.Path(f"/proc/sys/{base}/disable_ipv6").read_text(encoding="ascii") == "0\n":
+            return
         write_sysctl(f"{base}/addr_gen_mode", 0 if forwarding else 1)
         write_sysctl(f"{base}/accept_dad", 0)
         write_sysctl(f"{base}/router_solicitations", 0)
@@ -177,6 +183,15 @@ def enable_ipv6(namespace, device, forwarding=False):
         write_sysctl(f"{base}/disable_ipv6", 0)
         if forwarding:
             write_sysctl(f"{base}/forwarding", 1)
+
+
+def ping(lab: Lab, namespace: str, *words: object, wait: float) -> "subprocess.CompletedProcess[str]":
+    """The kernel asks for a neighbour for only 3 s. A ping that may wait `PATIENCE` starts again if no request has left."""
+    deadline = time.monotonic() + wait
+    while True:
+        done: subprocess.CompletedProcess[str] = lab.execute(namespace, "ping", "-n", "-i", "0.1", "-W", wait, *words, check=False)
+        if wait < PATIENCE or done.returncode == 0 or not _UNRESOLVED.search(done.stdout) or time.monotonic() > deadline:
+            return done
 
 
 class Station:
@@ -203,18 +218,10 @@ class Station:
     def address(self, family=4):
         return self.v4 if family == 4 else self.v6
 
-    def ping(self, other, *options, family=4, count=1, wait=5, check=False):
+    def ping(self, other, *options, family=4, count=1, wait=5):
         """Pings another station, or an address; the finished process."""
         target = other if isinstance(other, str) else other.address(family)
-        # A ping that must be answered also ends when the kernel gives up asking for the neighbour.
-        self._set_solicitations(int(wait) if wait >= PATIENCE else _SOLICITATIONS)
-        return self.lab.execute(self.namespace, "ping", "-n", "-c", count, "-i", "0.1", "-W", wait,
-                                *options, target, check=check)
-
-    def _set_solicitations(self, count: int) -> None:
-        with inside(self.namespace), contextlib.suppress(FileNotFoundError):  # a test may have removed the device
-            for family in ("ipv4", "ipv6"):
-                write_sysctl(f"net/{family}/neigh/{self.device}/mcast_solicit", count)
+        return ping(self.lab, self.namespace, "-c", count, *options, target, wait=wait)
 
     def ping_all(self, other, *options, family=4, count=3):
         """Pings for a check that every one is answered. They leave together, since ping waits for the last answer

@@ -11,13 +11,16 @@ import threading
 
 from .bgp import Router
 from .fabric import device_mac
-from .netns import PATIENCE, LabError, run, run_ahead, wait_listening, wait_until
+from .netns import PATIENCE, LabError, disable_ipv6, run, run_ahead, wait_listening, wait_until
 
 FLOOD = "00:00:00:00:00:00"
 
 
 class KernelBridge:
-    """A kernel bridge that reaches its remotes by the kernel's own VXLAN device."""
+    """A kernel bridge that reaches its remotes by the kernel's own VXLAN device.
+
+    As with the script of `sluice fabric linux`, the bridge does not snoop, and neither device has IPv6.
+    """
 
     def __init__(self, leg, vni, mtu=1500, family=4, port=4789, options=()):
         self.namespace = leg.namespace
@@ -27,6 +30,7 @@ class KernelBridge:
             "mcast_snooping", 0)
         run(*ip, "link", "add", "name", self.tunnel, "mtu", mtu, "type", "vxlan", "id", vni,
             "local", leg.address(family), "dstport", port, "learning", *options)
+        disable_ipv6(self.namespace, self.bridge, self.tunnel)
         run(*ip, "link", "set", self.tunnel, "master", self.bridge)
         for device in (self.tunnel, self.bridge):
             run(*ip, "link", "set", device, "up")

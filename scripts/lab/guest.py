@@ -26,7 +26,7 @@ class Guest:
     """A namespace whose `eth0` leads to the vhost-user back end that connects to `path`."""
 
     def __init__(self, lab: Lab, name: str, path: str, offloads: int = virtio.OFFLOADS) -> None:
-        self.namespace: str = lab.namespace(name)
+        self.namespace: str = lab.quiet_namespace(name)
         with virtio.listen(path) as listener:
             self._driver = lab.spawn(self.namespace, sys.executable, "-m", "lab.guest", offloads,
                                      stdin=listener, stdout=subprocess.PIPE)

@@ -24,7 +24,7 @@ class Management:
     def __init__(self, lab, name="mgmt", network=NETWORK, device=DEVICE):
         self.network, self.device = network, device
         self.lab = lab
-        self.space = lab.namespace(name)
+        self.space = lab.quiet_namespace(name)
         self.addresses = {}
         self._hosts = {}
         self._introduced = 0

@@ -156,6 +156,12 @@ def write_sysctl(name, value):
         knob.write(str(value))
 
 
+def disable_ipv6(namespace: str, *devices: str) -> None:
+    with inside(namespace), contextlib.suppress(FileNotFoundError):  # a kernel without IPv6
+        for device in devices:
+            write_sysctl(f"net/ipv6/conf/{device}/disable_ipv6", 1)
+
+
 def our_namespaces():
     """(name, pid, start) of every namespace that some run of the lab made."""
     found = []
@@ -320,17 +326,22 @@ class Lab:
         """A file of this run."""
         return os.path.join(self.folder, name)
 
-    def namespace(self, node):
-        """Makes a namespace for a node: loopback up, IPv6 off so that the wire stays quiet."""
+    def namespace(self, node, *, quiet=False):
+        """Makes a machine with Linux's defaults, and its loopback up.
+
+        `quiet` turns IPv6 off, so that the kernel sends nothing unasked. It is for a rig that counts frames, and for what
+        stands in for hardware: a switch, or a host whose NICs its kernel would not see.
+        """
         name = f"{self.identity}-{node}"
         run("ip", "netns", "add", name)
         self.namespaces.append(name)
-        with inside(name):
-            for scope in ("all", "default"):
-                with contextlib.suppress(FileNotFoundError):
-                    write_sysctl(f"net/ipv6/conf/{scope}/disable_ipv6", 1)
+        if quiet:
+            disable_ipv6(name, "all", "default")
         set_link(name, "lo", up=True)
         return name
+
+    def quiet_namespace(self, node: str) -> str:
+        return str(self.namespace(node, quiet=True))
 
     def remove_namespace(self, name):
         """Removes one namespace before the end of the run."""

@@ -77,7 +77,9 @@ class Central(Programs):
 
 
 class Hypervisor(Programs):
-    """It speaks Geneve only, and has one device for a guest."""
+    """It speaks Geneve only, and has one device for a guest. Its namespace is quiet: the userspace datapath, unlike the
+    kernel's, does not hide its ports from the host's stack.
+    """
 
     def __init__(self, lab: Lab, leg: Leg, central: Central) -> None:
         self._ovs = OpenVswitch(lab, leg)

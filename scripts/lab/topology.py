@@ -7,9 +7,10 @@ import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 from .capture import Port
-from .fabric import Fabric
+from .fabric import Fabric, ping
 from .foreign import KernelBridge
 from .gateway import Gateway
+from .ipv6_router import Ipv6Router
 from .management import Management
 from .netns import PATIENCE, inside, run, wait_until, write_sysctl
 from .switch import Access, Switch, Trunk
@@ -35,12 +36,12 @@ FABRIC_MTU = 1600  # a full frame of 1500 and what a tunnel adds
 UPLINK_TRUNK = Trunk(frozenset({10, 20, 30}))
 
 PICTURE = """\
- server1      server2      server3                     kernel stacks, one namespace each
- VLAN 10      VLAN 20      VLAN 30
-    |            |            |
- +--+------------+------------+--+
- |  802.1Q switch                |                     user space, on tap devices
- +--------------+----------------+
+ server1      server2      server3    IPv6 router      kernel stacks, one namespace each
+ VLAN 10      VLAN 20      VLAN 30      VLAN 10
+    |            |            |            |
+ +--+------------+------------+------------+--+
+ |  802.1Q switch                             |        user space, on tap devices
+ +--------------+-----------------------------+
                 | first an access port of VLAN 10, then a trunk
               eth1
  +--------------+--+   +-----------+   +-----------+   +-----------------------+
@@ -122,13 +123,16 @@ class Network:
         self.spaces, self.machines, self.gateways = {}, {}, {}
         hosts = {}
         for name, number in GATEWAYS.items():
-            hosts[name] = lab.namespace(name)
+            hosts[name] = lab.quiet_namespace(name)
             self.fabric.attach(name, number, hosts[name])
         leg = self.fabric.kernel_host(KERNEL_HOST, KERNEL_NUMBER)
         hosts[KERNEL_HOST] = leg.namespace
         self.kernel = KernelBridge(leg, WEB_VNI)
         for name in GATEWAYS:
             self.kernel.add_remote(self.fabric.legs[name].v4)
+        router = lab.namespace("router")
+        self.switch.add_port("router", Access(10), router, "eth0", "52:54:00:00:10:fe")
+        Ipv6Router(lab, router, 10)
         for name, station in SERVERS.items():
             self._server(name, *station)
         self.switch.add_port("uplink", Access(10), hosts["gw-a"], "eth1")
@@ -148,17 +152,12 @@ class Network:
         space = self.spaces[name] = self.lab.namespace(name)
         self.switch.add_port(name, Access(vid), space, "eth0", mac)
         run("ip", "-n", space, "address", "add", f"{address}/24", "dev", "eth0")
-        with inside(space):  # ask again soon, and for long
-            write_sysctl("net/ipv4/neigh/eth0/retrans_time_ms", 300)
-            write_sysctl("net/ipv4/neigh/eth0/mcast_solicit", 100)
 
     def _machine(self, name, host, address, mac):
         space = self.spaces[name] = self.lab.namespace(name)
         self.lab.veth((host, name), (space, "eth0"))
         run("ip", "-n", space, "link", "set", "eth0", "address", mac)
         run("ip", "-n", space, "address", "add", f"{address}/24", "dev", "eth0")
-        with inside(space):
-            write_sysctl("net/ipv4/neigh/eth0/mcast_solicit", int(PATIENCE))
         port = Port(space, "eth0", self.lab.path(f"{name}.pcap"), both_directions=True)
         self.machines[name] = port.recorder
         self.lab.on_close(port.close)
@@ -228,9 +227,9 @@ class Network:
             write_sysctl("net/ipv4/conf/eth0/arp_ignore", 0 if answers else 8)
 
     def start_ping(self, source, target):
-        """Pings once, in the background; the running process."""
+        """Pings in the background until it is stopped; the running process."""
         address = {**SERVERS, **MACHINES}[target][1]
-        return self.lab.spawn(self.spaces[source], "ping", "-n", "-c", 1, "-W", 10, address,
+        return self.lab.spawn(self.spaces[source], "ping", "-n", "-q", "-i", "0.5", address,
                               stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
     def start_pings(self, source, target, log):
@@ -243,8 +242,7 @@ class Network:
     def ping(self, source, target, count=1, wait=PATIENCE):
         """Pings by name; the finished process."""
         address = {**SERVERS, **MACHINES}[target][1]
-        return self.lab.execute(self.spaces[source], "ping", "-n", "-c", count, "-i", "0.1",
-                                "-W", wait, address, check=False)
+        return ping(self.lab, self.spaces[source], "-c", count, address, wait=wait)
 
 
 class Watch:

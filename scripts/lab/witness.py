@@ -15,7 +15,7 @@ class Witness:
         self.lab = lab
         self.options = options
         self.name = name
-        self.space = lab.namespace(name)
+        self.space = lab.quiet_namespace(name)
         self.address = management.attach(name, number, self.space)
         self.socket = lab.path(f"{name}.sock")
         control = Control(self.socket)

@@ -31,12 +31,12 @@ accessPorts: [{{name: p1, bridge: web, host: gw-a, interface: vm1}}]
 class Network:
     """A machine, the gateway, two links, the switch, a server in a VLAN."""
 
-    def __init__(self, lab):
-        self.space = lab.namespace("gw")
-        self.switch_space = lab.namespace("sw")
+    def __init__(self, lab, quiet=False):
+        self.space = lab.quiet_namespace("gw")
+        self.switch_space = lab.quiet_namespace("sw")
         for ours, theirs in MEMBERS.items():
             lab.veth((self.space, ours), (self.switch_space, theirs))
-        machine, server = lab.namespace("vm1"), lab.namespace("server")
+        machine, server = lab.namespace("vm1", quiet=quiet), lab.namespace("server", quiet=quiet)
         lab.veth((self.space, "vm1"), (machine, "eth0"))
         lab.veth((self.switch_space, "srv"), (server, "eth0"))
         self.machine = Station(lab, "vm1", 101, machine)

@@ -144,7 +144,7 @@ def memory(pid: int, key: str) -> int:
 
 def run(report: Report) -> None:
     with Lab() as lab:
-        management, space, peers = Management(lab), lab.namespace("gw"), lab.namespace("peers")
+        management, space, peers = Management(lab), lab.quiet_namespace("gw"), lab.quiet_namespace("peers")
         lab.veth((space, "t1"), (peers, "t1"))
         trunk = Port(peers, "t1", lab.path("t1.pcap"))
         lab.on_close(trunk.close)

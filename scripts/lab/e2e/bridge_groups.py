@@ -48,7 +48,7 @@ class Network:
     def __init__(self, report: Report, pair: Pair, family: int) -> None:
         self.report, self.pair, self.family, self.group = report, pair, family, GROUPS[family]
         self.hosts = dict(pair.gateways)
-        self.leg = pair.fabric.kernel_host(VTEP, 4, capture=False)
+        self.leg = pair.fabric.kernel_host(VTEP, 4, capture=False, quiet=True)
         kernel = KernelBridge(self.leg, VNI, family=family, options=("group", self.group, "dev", "up0"))
         pair.lab.veth((self.leg.namespace, "guest"), (pair.stations, VTEP))
         kernel.add_port("guest")

@@ -52,7 +52,7 @@ def run(report):
             report.skip("frames are handed over", "there is one CPU")
             continue
         with Lab() as lab:
-            host, far = lab.namespace("gw"), lab.namespace("far")
+            host, far = lab.quiet_namespace("gw"), lab.quiet_namespace("far")
             lab.veth((host, "eth1"), (far, "wire"), mtu=1600)
             guests = {name: Guest(lab, name, lab.path(name), offloads) for name, offloads in GUESTS.items()}
             listeners = {name: virtio.listen(lab.path(name)) for name in DRIVERS}
@@ -85,7 +85,7 @@ def _tcp(report, lab, gateway, stations):
             write_sysctl("net/ipv6/conf/eth0/disable_ipv6", 0)
             write_sysctl("net/ipv4/ip_forward", 1)
         _ip(stations[name], f"address add {v4}/24 dev eth0", f"address add {v6}/64 dev eth0 nodad")
-    stations["behind"], addresses["behind"] = lab.namespace("behind"), ("203.0.113.2",)
+    stations["behind"], addresses["behind"] = lab.quiet_namespace("behind"), ("203.0.113.2",)
     lab.veth((stations["b"], "eth1"), (stations["behind"], "eth0"))
     _ip(stations["b"], "address add 203.0.113.1/24 dev eth1")
     _ip(stations["behind"], "address add 203.0.113.2/24 dev eth0", "route add default via 203.0.113.1")

@@ -20,7 +20,7 @@ from .pair import COMPUTE, GATEWAYS, VID, VNI, Pair
 PART = Part(packages=("dnsmasq-base", "udhcpc", "keepalived", "radvd"), command="soak bridge", tier=Tier.LONG)
 # The only address that the DHCP server gives out.
 LEASED = "10.0.0.100"
-ROUTER, BEYOND = "fe80::1", "2001:db8:2::1"
+ROUTER, BEYOND = "fe80::ff:fe00:1", "2001:db8:2::1"
 # One VRRP group moves its address to another MAC, the other moves its virtual MAC to another port.
 PLAIN_VIP, VIRTUAL_VIP, VIRTUAL_MAC = "10.0.0.251", "10.0.0.252", "00:00:5e:00:01:02"
 
@@ -203,13 +203,13 @@ def _slaac(report: Report, pair: Pair, router: EndHost, vm: EndHost) -> None:
     def has_default_route() -> bool:
         return f"default via {ROUTER}" in vm.ip("-6", "route", "show")
 
-    router.sysctl({"ipv6/conf/all/forwarding": 1, "ipv6/conf/eth0/addr_gen_mode": 1, "ipv6/conf/eth0/accept_dad": 0,
-                   "ipv6/conf/eth0/disable_ipv6": 0, "ipv6/conf/lo/disable_ipv6": 0})
-    for address, device in ((f"{ROUTER}/64", "eth0"), ("2001:db8:1::1/64", "eth0"), (f"{BEYOND}/128", "lo")):
+    router.sysctl({"ipv6/conf/all/forwarding": 1})
+    for address, device in (("2001:db8:1::1/64", "eth0"), (f"{BEYOND}/128", "lo")):
         router.ip("address", "replace", address, "dev", device)
     with router.running("radvd", "--nodaemon", "--logmethod", "stderr", "--config", router.file("radvd.conf", RADVD),
                         "--pidfile", router.lab.path("radvd.pid")):
-        vm.sysctl({"ipv6/conf/eth0/disable_ipv6": 0})
+        for state in ("down", "up"):  # as at a boot
+            vm.ip("link", "set", "eth0", state)
         report.eventually("the VM gets a SLAAC address, which passes duplicate address detection",
                           has_address, explain=lambda: vm.ip("-6", "address", "show"))
         report.check("it has a default route from radvd, and reaches beyond it",
@@ -223,4 +223,3 @@ def _slaac(report: Report, pair: Pair, router: EndHost, vm: EndHost) -> None:
         report.check("the VM keeps its default route while the router is cut off", has_default_route())
         execute("ip", "-n", pair.segment, "link", "set", router.name, "master", "lan")
         report.check("and reaches beyond it afterwards", vm.reaches(BEYOND))
-    vm.sysctl({"ipv6/conf/eth0/disable_ipv6": 1})

@@ -110,7 +110,7 @@ def _missing_vlan(report: Report, pair: Pair) -> None:
 
 def _one_host(report: Report, lab: Lab) -> None:
     """Two trunks of a host without a cluster."""
-    host, switch, stations = (lab.namespace(name) for name in ("gw-a", "switch", "stations"))
+    host, switch, stations = (lab.quiet_namespace(name) for name in ("gw-a", "switch", "stations"))
     trunks = ("t1", "t2")
     lab.veth((host, "guest"), (stations, "vm"))
     command("ip", "-n", switch, "link", "add", "name", "lan", "up", "type", "bridge", "mcast_snooping", 0)

@@ -195,7 +195,7 @@ class Chaos:
         offsets = {name: log.stat().st_size for name, log in rack.logs().items()}
         problems, gap, self._may_stop = [], "", False
         try:
-            rack.introduce_silent_hosts()
+            rack.introduce_silent_hosts(with_vms=rack.is_forgetting_silent_vms())
             first, rows = rack.streams.mark(), KINDS[kind].gap  # by then they are learned
             KINDS[kind].inject(self)
             if self._may_stop:

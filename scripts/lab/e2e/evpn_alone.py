@@ -63,7 +63,7 @@ def _confined(lab: Lab, frr_folder: pathlib.Path) -> str:
 class Scene:
     def __init__(self, report: Report, lab: Lab) -> None:
         self.report, self.lab = report, lab
-        fabric, self.space, self.vm = Fabric(lab, mtu=FABRIC_MTU), lab.namespace("gw-a"), lab.namespace("vm")
+        fabric, self.space, self.vm = Fabric(lab, mtu=FABRIC_MTU), lab.quiet_namespace("gw-a"), lab.quiet_namespace("vm")
         fabric.attach("gw-a", 1, self.space, capture=False)
         lab.veth((self.space, "guest"), (self.vm, "eth0"))
         with inside(self.space):

@@ -1,6 +1,7 @@
 """A pair of gateways whose BGP neighbours are the hypervisors themselves, which route for the VLAN by an anycast gateway.
 
-The server is 10.0.10.1 in the trunks' native VLAN. Each hypervisor has a guest in another VNI, which it routes.
+The server is 10.0.10.1 in the trunks' native VLAN, which also has an IPv6 router.
+Each hypervisor has a guest in another VNI, which it routes.
 """
 
 import dataclasses
@@ -14,6 +15,7 @@ import yaml
 from ..bgp import Router
 from ..expectations import contains, equals
 from ..fabric import Station
+from ..ipv6_router import Ipv6Router
 from ..netns import PATIENCE, inside, run, wait_until, write_sysctl
 from ..report import Report
 from .evpn_pair import PRINT_FOR_PROXMOX, add_frr, type_in, wait_up
@@ -39,7 +41,6 @@ def anycast_gateway(device: str, vni: int) -> str:
     network = NETWORKS[vni]
     return f"""ip link set {device} address a2:00:00:00:00:{network} up
         echo 1 >/proc/sys/net/ipv4/conf/{device}/arp_accept
-        echo 0 >/proc/sys/net/ipv6/conf/{device}/disable_ipv6
         ip address add 10.0.{network}.254/24 dev {device}
         ip address add fd00:0:{network}::fe/64 dev {device} nodad"""
 
@@ -78,6 +79,8 @@ class RoutedPair(FabricPair):
         self.nodes: list[Hypervisor] = []
         self.guests: list[Station] = []
         self.server, self.spare = self._add_server("server", 1), self._add_server("spare", 2)
+        self.router = self._add_server("router", 3)
+        self._routing = Ipv6Router(self.lab, self.router.namespace, NETWORKS[VNI])
         self.addresses = [self.fabric.place("", number, "").v4 for number in (1, 2, 11, 12)]
 
     def _add_server(self, name: str, number: int) -> Station:
@@ -148,6 +151,15 @@ class RoutedPair(FabricPair):
     def expect_routes(self, claim: str, addresses: tuple[str, ...], mac: str | None) -> None:
         self.report.eventually(claim, lambda: self.routes(*addresses), equals([[mac] * len(addresses)] * len(self.nodes)))
 
+    def expect_flags(self, claim: str, *routers: Station) -> None:
+        """The hypervisors have routes for the IPv6 addresses of server and router, and only those of `routers` have flag R."""
+        wanted = {one.v6: one in routers for one in (self.server, self.router)}
+
+        def of_node(node: Hypervisor) -> dict[str, bool]:
+            rows = [row.split() for row in node.shell("ip -6 neighbour show nud noarp").splitlines() if "extern_learn" in row]
+            return {row[0]: "router" in row for row in rows if row[0] in wanted}
+        self.report.eventually(claim, lambda: list(map(of_node, self.nodes)), equals([wanted] * len(self.nodes)))
+
     def check_pings(self, when: str) -> None:
         for family in (4, 6):
             self.report.eventually(f"{when}, each guest reaches the server over IPv{family}",
@@ -161,6 +173,8 @@ class RoutedPair(FabricPair):
             spare.ping(self.guests[0], family=family)
         self.expect_routes("the hypervisors have routes for the server's addresses", (server.v4, server.v6), server.mac)
         self.expect_routes("and for those of a second server", (spare.v4, spare.v6), spare.mac)
+        report.eventually("the router reaches a guest", lambda: self.router.reaches(self.guests[0], family=6, wait=1))
+        self.expect_flags("only the router's route says that it is one", self.router)
         report.eventually("the pair is redundant", self.is_redundant)
         for name, gateway in self.gateways.items():
             report.eventually(f"the status of {name} is OK", lambda gateway=gateway: gateway.said("status"), contains(" OK host"))
@@ -180,6 +194,10 @@ class RoutedPair(FabricPair):
         self.expect_routes("the hypervisors have them", (server.v4, server.v6), server.mac)
         self.expect_routes("the addresses that the second server gave up are withdrawn", (spare.v4, spare.v6), None)
         self.check_pings("after the fail-over")
+        self.expect_flags("the router is still advertised as one", self.router)
+        self._routing.set_forwarding(is_on=False)
+        self.expect_flags("and no longer when it stops routing")
+        self._routing.set_forwarding(is_on=True)
 
         run("ip", "-n", server.namespace, "address", "flush", "dev", "eth0")
         self.server = self._station("spare", 1, spare.namespace, NETWORKS[VNI])

@@ -28,7 +28,7 @@ def _sessions(leaf: Router) -> int:
 
 
 def _restarts(report: Report, lab: Lab, has_bfd: bool) -> None:
-    fabric, space = Fabric(lab, mtu=FABRIC_MTU), lab.namespace("gw-a")
+    fabric, space = Fabric(lab, mtu=FABRIC_MTU), lab.quiet_namespace("gw-a")
     fabric.attach("gw-a", 1, space, capture=False)
     with inside(space):
         write_sysctl("net/ipv6/conf/default/disable_ipv6", 0)

@@ -65,9 +65,9 @@ def _start_leaf(fabric: Fabric, vtep: str, vnis: range) -> Router:
 def _measure(report: Report, count: int) -> dict[str, float]:
     vnis, macs = range(1, count + 1), count * _MACS_PER_VNI
     with Lab() as lab:
-        fabric, space = Fabric(lab, mtu=FABRIC_MTU), lab.namespace("gw-a")
+        fabric, space = Fabric(lab, mtu=FABRIC_MTU), lab.quiet_namespace("gw-a")
         leg = fabric.attach("gw-a", 1, space, capture=False)
-        lab.veth((space, "trunk"), (lab.namespace("segment"), "gw-a"))
+        lab.veth((space, "trunk"), (lab.quiet_namespace("segment"), "gw-a"))
         leaf = _start_leaf(fabric, leg.router4, vnis)
         gateway = Gateway(lab, space, {"up0": {"kind": "af_packet", "mtu": FABRIC_MTU}, "trunk": {"kind": "af_packet"}})
         frr = add_frr(gateway)

@@ -55,9 +55,9 @@ class FabricPair(Pair):
             "vlanLinks": [{"gatewayBridge": "gw", "vid": VID, "bridge": "web"}],
             **self.physical(), **self.overlay()})
 
-    def hypervisor(self, name: str) -> Leg:
+    def hypervisor(self, name: str, *, quiet: bool = False) -> Leg:
         """A namespace with `up0`, which has no address yet, and `guest`, whose far end is `name` among the stations."""
-        space = self.lab.namespace(name)
+        space = self.lab.namespace(name, quiet=quiet)
         self.lab.veth((space, "guest"), (self.stations, name))
         self.hypervisors[name] = self.fabric.attach(name, 11 + len(self.hypervisors), space, capture=False)
         return self.hypervisors[name]

@@ -1,6 +1,7 @@
 """The guide "Your first site": each of its commands is run on its machine, and must print what the guide shows.
 
 The NICs are kernel interfaces, and the lab starts the programs in place of systemd. Only the zone's BFD is made slower.
+Each server is also the IPv6 router of its VLAN.
 """
 
 import os
@@ -9,8 +10,9 @@ import re
 import shlex
 import subprocess
 
-from ..expectations import equals
+from ..expectations import contains, equals
 from ..gateway import Gateway
+from ..ipv6_router import ADDRESS, Ipv6Router
 from ..management import Management
 from ..netns import PATIENCE, Lab, wait_until
 from ..netns import run as execute
@@ -39,7 +41,7 @@ class Machines:
     def __init__(self, report: Report, lab: Lab) -> None:
         self.report, self.lab = report, lab
         self.management, self.switch = Management(lab, network="10.0.0"), Switch(lab, record=False)
-        self.spaces = {name: lab.namespace(name) for name in ("underlay", "gw-a", "gw-b", *_VTEPS)}
+        self.spaces = {name: lab.namespace(name, quiet=name not in _VTEPS) for name in ("underlay", "gw-a", "gw-b", *_VTEPS)}
         self.sockets: dict[str, str] = {}
         self.gateways: dict[str, Gateway] = {}
         self.token = ""
@@ -51,6 +53,7 @@ class Machines:
             self.shell(name, f"ip address add {address}/24 dev ens1f1")
         self.add_stations(100, 1)
         self.add_stations(200, 2)
+        self.routers = {vid: Ipv6Router(lab, self.spaces[f"server{vid}"], vid) for vid in (100, 200)}
         self._add_old_overlay()
         [site] = _blocks("yaml")
         pathlib.Path(lab.path("site.yaml")).write_text(site.replace("vxlan,", "vxlan, bfd: {interval: 1s, multiplier: 5},"))
@@ -115,6 +118,14 @@ class Machines:
         self.report.eventually(f"{machine}$ {command}", attempt, is_as_shown, every=1,
                                seconds=3 * PATIENCE if _READS.match(command) else 0)
 
+    def check_ipv6(self) -> None:
+        for vid, router in self.routers.items():
+            def attempt(vid: int = vid, router: Ipv6Router = router) -> str:
+                router.advertise()  # by now the guest solicits only every few minutes
+                return self.shell(f"guest{vid}", f"ping -c 1 -W 1 2001:db8:{vid}::1; ip -6 route", check=False).stdout
+            self.report.eventually(f"guest{vid} gets an IPv6 address and a default route from its VLAN, and reaches the server",
+                                   attempt, contains(f"default via {ADDRESS}"), every=0.5)
+
     def migrate(self) -> None:
         """A guest moves to the other hypervisor and back, while the other VLANs are idle and no VTEP has BFD."""
         def warnings() -> set[str]:
@@ -137,4 +148,5 @@ def run(report: Report) -> None:
         for block in _blocks("console"):
             for step in re.findall(r"^([\w-]+)\$ (.*)\n((?:(?![\w-]+\$ ).*\n)*)", block, re.MULTILINE):
                 machines.type_in(*step)
+        machines.check_ipv6()
         machines.migrate()

@@ -14,7 +14,7 @@ _NOT_FOUND, _CONFLICT, _PROBLEMS = 3, 4, 12
 def run(report: Report) -> None:
     report.title("The self-test of two ports")
     with Lab() as lab:
-        host, switch = lab.namespace("host"), lab.namespace("switch")
+        host, switch = lab.quiet_namespace("host"), lab.quiet_namespace("switch")
         node_file = pathlib.Path(lab.path("sluice.toml"))
         node_file.write_text('[interfaces.left]\nkind = "af_packet"\ninterface = "p0"\n')
 

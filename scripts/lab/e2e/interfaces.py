@@ -44,10 +44,10 @@ class Scene:
     """A gateway with a trunk to a server, and the VMs."""
 
     def __init__(self, lab: Lab) -> None:
-        self.lab, self.stations = lab, lab.namespace("stations")
+        self.lab, self.stations = lab, lab.quiet_namespace("stations")
         self.sockets = lab.path("vm")
         os.mkdir(self.sockets)
-        here, there = lab.namespace("gw"), lab.namespace("vms")
+        here, there = lab.quiet_namespace("gw"), lab.quiet_namespace("vms")
         lab.veth((here, "eth1"), (self.stations, "server"))
         lab.veth((there, "inside"), (self.stations, "machine"))
         self.gateway = Gateway(lab, here, {})

@@ -2,11 +2,12 @@
 
 import dataclasses
 import json
+import time
 from collections.abc import Iterator
 
 from .. import numbered
 from ..fabric import add_address
-from ..netns import PATIENCE, LabError, inside, run, wait_until, write_sysctl
+from ..netns import PATIENCE, LabError, run, wait_until
 from ..packet_ring import PacketRing
 from ..report import Report
 from ..stream import Stream
@@ -104,10 +105,8 @@ class Campaign:
         for number, (space, device) in enumerate((self._server, self._vm), start=1):
             add_address(space, device, f"10.0.10.{number}/24")
             run("ip", "-n", space, "route", "add", _GROUP, "dev", device)
-        with inside(net.vm):
-            # The kernel repeats its first report at once, and then only answers queries.
-            write_sysctl("net/ipv4/conf/eth0/igmpv3_unsolicited_report_interval", 1)
         run("ip", "-n", net.vm, "address", "add", f"{_GROUP}/32", "dev", "eth0", "autojoin")
+        time.sleep(1.2)  # Linux repeats its first report within a second, and from then on only answers queries
         stream = Stream(net.stations, net.vm, _GROUP, _PER_SECOND)
         net.lab.on_close(lambda: stream.stop(lossy=True))
         return stream

@@ -110,7 +110,7 @@ class LeafSpine(Pair):
     """The network, with the hosts of a `Pair`."""
 
     def _host(self, name: str, number: int) -> Gateway:
-        space = self.lab.namespace(name)
+        space = self.lab.quiet_namespace(name)
         interfaces: dict[str, dict[str, object]] = {"guest": {"kind": "af_packet"}}
         for uplink in ("up0", "up1"):
             interfaces |= {uplink: {"kind": "af_packet", "mtu": FABRIC_MTU}, _tap(uplink): {"kind": "tap"}}
@@ -118,7 +118,7 @@ class LeafSpine(Pair):
             interfaces["trunk"] = {"kind": "af_packet"}
             self.lab.veth((space, "guest"), (self.stations, name))
         else:
-            self.vm = self.lab.namespace("vm")
+            self.vm = self.lab.quiet_namespace("vm")
             self.lab.veth((space, "guest"), (self.vm, "eth0"))
         gateway = Gateway(self.lab, space, interfaces, name, number - 1, self.management.attach(name, number, space))
         gateway.serves_api = False
@@ -127,7 +127,7 @@ class LeafSpine(Pair):
 
     def switch(self) -> None:
         """Lays the cables, and starts the bridges and the routing daemons."""
-        self.spaces = {name: self.lab.namespace(name) for name in (*LEAVES, *SPINES)} | {SERVER_SWITCH: self.segment}
+        self.spaces = {name: self.lab.quiet_namespace(name) for name in (*LEAVES, *SPINES)} | {SERVER_SWITCH: self.segment}
         self.spaces |= {name: gateway.namespace for name, gateway in self.gateways.items()}
         for cable in CABLES:
             ends = ((self.spaces[port.node], port.device) for port in (cable.upper, cable.lower))

@@ -39,7 +39,7 @@ class Scene:
 
     def __init__(self, report: Report, lab: Lab) -> None:
         self.report, self.lab = report, lab
-        self.spaces = {name: lab.namespace(name) for name in ("gw", "switch", "ends", *_VTEPS)}
+        self.spaces = {name: lab.quiet_namespace(name) for name in ("gw", "switch", "ends", *_VTEPS)}
         self.shell("switch", "for name in lan fabric; do ip link add $name up type bridge mcast_snooping 0; done")
         self.cable("gw", "eth1", "lan")
         self.cable("ends", "server", "lan")
@@ -101,7 +101,7 @@ class Scene:
 
     def second_site(self) -> None:
         """Its access port sends no claims, and it consumes the first site's probes. The clusters' IDs decide which one blocks."""
-        self.spaces["gw-x"] = self.lab.namespace("gw-x")
+        self.spaces["gw-x"] = self.lab.quiet_namespace("gw-x")
         self.cable("gw-x", "eth1", "lan")
         self.cable("gw-x", "up0", "fabric", 1600)
         second = Gateway(self.lab, self.spaces["gw-x"], _INTERFACES, "gw-x")

@@ -28,7 +28,7 @@ def _peak_mib(gateway: Gateway) -> float:
 def _measure(vlans: int) -> tuple[float, float]:
     """The seconds to create the VLANs, plan the loss of a VTEP and read the status, and the MiB that this adds."""
     with Lab() as lab:
-        space, far = lab.namespace("gw"), lab.namespace("far")
+        space, far = lab.quiet_namespace("gw"), lab.quiet_namespace("far")
         for device in ("eth1", "up0"):
             lab.veth((space, device), (far, device), 1600)
         gateway = Gateway(lab, space, {"eth1": {"kind": "af_packet"}, "up0": {"kind": "af_packet", "mtu": 1600}})

@@ -35,7 +35,7 @@ class Site:
     """The gateway, and the other end of each of its wires in one namespace."""
 
     def __init__(self, lab):
-        space, self.fabric = lab.namespace("gw"), lab.namespace("fabric")
+        space, self.fabric = lab.quiet_namespace("gw"), lab.quiet_namespace("fabric")
         for wire in WIRES:
             lab.veth((space, wire), (self.fabric, wire))
         self.gateway = Gateway(lab, space, {wire: {"kind": "af_packet"} for wire in WIRES})

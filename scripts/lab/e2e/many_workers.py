@@ -47,7 +47,7 @@ def _run_with(report: Report, count: int) -> int:
     with Lab() as lab, contextlib.ExitStack() as held:
         sockets = {f"vm{number}": lab.path(f"vm{number}.sock") for number in range(count)}
         listeners = [held.enter_context(virtio.listen(path)) for path in sockets.values()]
-        gateway = Gateway(lab, lab.namespace("gw"), {})
+        gateway = Gateway(lab, lab.quiet_namespace("gw"), {})
         interfaces = {name: {"kind": "vhost-user", "role": "client", "socket": path} for name, path in sockets.items()}
         gateway.write_node_file(interfaces, f"workers = {WORKERS}\ncores = {sorted(os.sched_getaffinity(0))[:2]}")
         gateway.start(_SITE + "".join(map(_PORT.format, sockets)))

@@ -42,7 +42,7 @@ class _Site:
         self._introduce()
 
     def _daemon(self, name: str, number: int) -> Gateway:
-        space = self.lab.namespace(name)
+        space = self.lab.quiet_namespace(name)
         self.fabric.attach(name, number, space, capture=False)
         daemon = Gateway(self.lab, space, {}, name, address=self.management.attach(name, number, space))
         if name in self.hosts:

@@ -4,11 +4,12 @@ import contextlib
 import json
 import socket
 import struct
+import time
 from collections.abc import Iterator
 
 from ..fabric import Station
 from ..gateway import Gateway, object_name
-from ..netns import Lab, inside, wait_until, write_sysctl
+from ..netns import Lab, inside, wait_until
 from ..netns import run as execute
 from ..report import Report
 
@@ -24,12 +25,14 @@ accessPorts: [{name: vm, bridge: web, host: gw-a, interface: vm}]
 """
 TRUNKS = ("t1", "t2")
 GROUP_V4, GROUP_V6 = "239.1.2.3", "ff05::123"
+# Linux repeats its first report within a second, and from then on only answers queries.
+_REPEAT_SECONDS = 1.2
 
 
 def run(report: Report) -> None:
     report.title("Multicast groups follow a change of trunk")
     with Lab() as lab, contextlib.ExitStack() as memberships:
-        host, switch, guest = (lab.namespace(name) for name in ("gw-a", "switch", "vm"))
+        host, switch, guest = lab.quiet_namespace("gw-a"), lab.quiet_namespace("switch"), lab.namespace("vm")
         # The switch has no querier, so it would take any port on which it sees a query for a router port.
         execute("ip", "-n", switch, "link", "add", "name", "lan", "up", "type", "bridge", "mcast_snooping", 1)
         for trunk in TRUNKS:
@@ -54,6 +57,7 @@ def run(report: Report) -> None:
 
         if not report.eventually("the switch learns the guest's groups on one trunk", join, explain=snooped):
             return
+        time.sleep(_REPEAT_SECONDS)
         old = next(object_name(port["name"]) for port in gateway.read("ports")["ports"] if port.get("forwardingVids"))
         new = next(trunk for trunk in TRUNKS if trunk != old)
         execute("ip", "-n", switch, "link", "set", old, "down")
@@ -64,11 +68,9 @@ def run(report: Report) -> None:
 
 @contextlib.contextmanager
 def _joined(namespace: str) -> Iterator[None]:
-    """Keeps `eth0` in both groups. The kernel repeats its first report at once, and then only answers queries."""
+    """Keeps `eth0` in both groups."""
     with contextlib.ExitStack() as stack:
         with inside(namespace):
-            write_sysctl("net/ipv4/conf/eth0/igmpv3_unsolicited_report_interval", 1)
-            write_sysctl("net/ipv6/conf/eth0/mldv2_unsolicited_report_interval", 1)
             index = struct.pack("i", socket.if_nametoindex("eth0"))
             v4, v6 = (stack.enter_context(socket.socket(family, socket.SOCK_DGRAM))
                       for family in (socket.AF_INET, socket.AF_INET6))

@@ -18,7 +18,7 @@ MTUS = {"trunk": 1500, "up": 1550}
 
 def run(report: Report) -> None:
     with Lab() as lab:
-        device, generator = lab.namespace("gw"), lab.namespace("generator")
+        device, generator = lab.quiet_namespace("gw"), lab.quiet_namespace("generator")
         for name, mtu in MTUS.items():
             lab.veth((device, name), (generator, name), mtu)
         gateway = Gateway(lab, device, {name: {"kind": "af_packet", "mtu": mtu} for name, mtu in MTUS.items()}, name="gw")

@@ -70,7 +70,7 @@ class Cloud(OvnPair):
 
     def boot(self, workers: int = 1, further: str = "") -> Neutron:
         """`further` is configuration that overrides the guide's."""
-        space = self.lab.namespace("central")
+        space = self.lab.quiet_namespace("central")
         self.central = Central(self.lab, space, self.management.attach("central", 20, space))
         credentials = Path(self.lab.path("credentials"))
         credentials.mkdir()
@@ -101,7 +101,7 @@ class Cloud(OvnPair):
         return self.neutron.shell(block("sh", words), START_SECONDS)
 
     def add_chassis(self, name: str) -> Hypervisor:
-        chassis = self.chassis[name] = Hypervisor(self.lab, self.hypervisor(name), self.central)
+        chassis = self.chassis[name] = Hypervisor(self.lab, self.hypervisor(name, quiet=True), self.central)
         chassis.shell(ovn_pair.block("sh", "On each hypervisor"))
         chassis.run("ovs-vsctl", "set", "open", ".", f"external_ids:hostname={name}",
                     *(["external_ids:ovn-cms-options=enable-chassis-as-gw"] if name == NETWORK_NODE else []))
@@ -116,7 +116,7 @@ class Cloud(OvnPair):
 
     def server(self, vid: int, mac: str | None = None) -> Machine:
         """A server on an access port of a switch. Open vSwitch tags its frames, since not every kernel can."""
-        space = self.lab.namespace("switch")
+        space = self.lab.quiet_namespace("switch")
         self.lab.veth((space, "uplink"), (self.segment, "switch"))
         run("ip", "-n", self.segment, "link", "set", "switch", "master", "lan")
         server = Machine(self, "metal", space, mac)

@@ -47,7 +47,7 @@ def run(report: Report) -> None:
 
 def _measure(report: Report, count: int) -> dict[str, float]:
     with Lab() as lab:
-        space = lab.namespace("cloud")
+        space = lab.quiet_namespace("cloud")
         lab.veth((space, "trunk"), (space, "switch"))
         gateway = Gateway(lab, space, {"trunk": {"kind": "af_packet"}})
         gateway.start(_SITE)

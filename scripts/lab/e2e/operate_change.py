@@ -30,7 +30,7 @@ class _Operator:
 
     def __init__(self, report: Report, lab: Lab) -> None:
         self.report, self.lab = report, lab
-        self.net = Network(lab)
+        self.net = Network(lab, quiet=True)
         self.gateway = self.net.gateway
         self.environment = {**os.environ, "SLUICE_ENDPOINTS": f"unix:{self.gateway.socket}", "TMPDIR": self.gateway.folder}
 

@@ -111,7 +111,7 @@ def run(report: Report) -> None:
         _restart(report, rig.gateway)
     report.title("Events of a LAG, with Open vSwitch as partner")
     with Lab() as lab:
-        _lag(report, aggregation.Network(lab))
+        _lag(report, aggregation.Network(lab, quiet=True))
     report.title("Events of a cluster")
     with Pair(report) as pair:
         pair.form()

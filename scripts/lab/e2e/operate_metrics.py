@@ -84,7 +84,7 @@ class Prometheus:
 
     def __init__(self, lab: Lab, management: Management) -> None:
         self.addresses = dict(management.addresses)
-        self.space = lab.namespace("monitor")
+        self.space = lab.quiet_namespace("monitor")
         management.attach("monitor", 20, self.space)
         targets = [f"{address}:{METRICS}" for address in self.addresses.values()]
         configuration = Path(lab.path("prometheus.yml"))
@@ -144,7 +144,7 @@ class Site:
     def __init__(self, lab: Lab) -> None:
         self.management = Management(lab)
         self.fabric = Fabric(lab, routed=False, mtu=INTERFACES[A]["up0"])
-        self.ends, self.rack = lab.namespace("ends"), lab.namespace("rack")
+        self.ends, self.rack = lab.quiet_namespace("ends"), lab.quiet_namespace("rack")
         execute("ip", "-n", self.ends, "link", "add", "name", "lan", "up", "type", "bridge", "mcast_snooping", 0)
         self.gateways = {name: self._gateway(lab, name, number) for number, name in enumerate((A, B), start=1)}
         self.witness = Witness(lab, self.management, WITNESS, 9, options=("--metrics-listen", f"0.0.0.0:{METRICS}"))
@@ -160,7 +160,7 @@ class Site:
                           "other_config:lacp-time=fast")
 
     def _gateway(self, lab: Lab, name: str, number: int) -> Gateway:
-        space = lab.namespace(name)
+        space = lab.quiet_namespace(name)
         self.fabric.attach(name, number, space, capture=False)
         address = self.management.attach(name, number, space)
         for interface, mtu in INTERFACES[name].items():

@@ -57,9 +57,9 @@ class Site:
         self.fabric = Fabric(lab, routed=True, mtu=1500)
         self.gateways: dict[str, Gateway] = {}
         self.cables: dict[str, Port] = {}
-        far = lab.namespace("far")
+        far = lab.quiet_namespace("far")
         for number, name in enumerate((A, B), start=1):
-            space = lab.namespace(name)
+            space = lab.quiet_namespace(name)
             self.fabric.attach(name, number, space)
             interfaces: dict[str, dict[str, Any]] = {"up0": {"kind": "af_packet"}}
             for port in (port for port, host in HOSTS.items() if host == name):
@@ -69,7 +69,7 @@ class Site:
                 lab.on_close(self.cables[port].close)
             address = self.management.attach(name, number, space)
             self.gateways[name] = Gateway(lab, space, interfaces, name, number - 1, address)
-        KernelBridge(self.fabric.kernel_host(VTEP, 3), 5001)
+        KernelBridge(self.fabric.kernel_host(VTEP, 3, quiet=True), 5001)
 
     def start(self) -> None:
         first = self.gateways[A]

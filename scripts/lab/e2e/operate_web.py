@@ -76,7 +76,7 @@ class Site(Pair):
 
     def admit_operator(self) -> None:
         """Makes the credentials as docs/operate/monitoring.md#the-web-page says."""
-        self.desk = self.lab.namespace("desk")
+        self.desk = self.lab.quiet_namespace("desk")
         self.management.attach("desk", 50, self.desk)
         gateway = self.gateways[GATEWAYS[0]]
         self.token = gateway.cli("cluster", "token", "--api", "viewer", "--name", "alice").stdout.strip()

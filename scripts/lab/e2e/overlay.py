@@ -66,7 +66,7 @@ class Overlay:
         `trunk` gives a further host a trunk to the switch that serves the servers.
         """
         with self._undone_on_error():
-            space = self.lab.namespace(name)
+            space = self.lab.quiet_namespace(name)
             leg = self.legs[name] = self.fabric.attach(name, number, space, mtu=mtu,
                                                        capture=self.capture, narrow=narrow)
             interfaces = {"up0": {"kind": "af_packet", "mtu": mtu or self.mtu}}
@@ -120,7 +120,7 @@ class Overlay:
     def open_vswitch(self, name, number, machines):
         """A host that runs Open vSwitch with bridge `web`."""
         with self._undone_on_error():
-            space = self.lab.namespace(name)
+            space = self.lab.quiet_namespace(name)
             leg = self.legs[name] = self.fabric.attach(name, number, space, capture=self.capture)
             switch = self.switches[name] = OpenVswitch(self.lab, leg)
             join(leg, "phy")

@@ -37,7 +37,7 @@ class Network:
     """The switch joins the gateway's LAG, a Linux VTEP in VLAN 40, and a server for each IP version of the underlay."""
 
     def __init__(self, lab: Lab) -> None:
-        self.lab, self.space, self.switch_space = lab, lab.namespace("gw-a"), lab.namespace("sw")
+        self.lab, self.space, self.switch_space = lab, lab.quiet_namespace("gw-a"), lab.quiet_namespace("sw")
         self.far = Leg("far", 9, lab.namespace("far"), "up0", "192.0.2.9", "2001:db8::9", "", "", routed=False)
         lab.veth((self.far.namespace, "up0"), (self.switch_space, "far"), _MTU)
         join(self.far)

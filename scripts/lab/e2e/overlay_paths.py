@@ -42,8 +42,8 @@ _SITE = json.dumps({
 
 class Scene:
     def __init__(self, lab: Lab) -> None:
-        self.routers = [lab.namespace(f"router-{side}") for side in (0, 1)]
-        self.guests = lab.namespace("guests")
+        self.routers = [lab.quiet_namespace(f"router-{side}") for side in (0, 1)]
+        self.guests = lab.quiet_namespace("guests")
         self.gateways = [self._gateway(lab, number) for number in (1, 2)]
         self._round = 0
         self.last_ping = ""
@@ -52,7 +52,7 @@ class Scene:
 
     def _gateway(self, lab: Lab, number: int) -> Gateway:
         name = f"gw-{number}"
-        space = lab.namespace(name)
+        space = lab.quiet_namespace(name)
         lab.veth((space, "guest"), (self.guests, name))
         for side, router in enumerate(self.routers):
             lab.veth((space, f"up{side}"), (router, name), _MTU)

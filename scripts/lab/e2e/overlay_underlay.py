@@ -108,7 +108,7 @@ def _one_card(report, vlan):
     report.title(f"One network card: a tagged trunk and the underlay {where}")
     with Overlay(report, routed=False, mtu=1600) as net:
         lab = net.lab
-        space, far = lab.namespace("gw-a"), lab.namespace("k-4")
+        space, far = lab.quiet_namespace("gw-a"), lab.namespace("k-4")
         switch = Switch(lab)
         server_space = lab.namespace("server")
         switch.add_port("server", Access(10), server_space, "eth0")
@@ -116,7 +116,6 @@ def _one_card(report, vlan):
         mode = Trunk(frozenset({10, 40}), native=None if vlan else 40)
         switch.add_port("gw-a", mode, space, "eth1", mtu=1600)
         server = net.stations["server"] = Station(lab, "server", 1, server_space)
-        enable_ipv6(far, "up0")
         peer = net.fabric.place("k-4", 4, far)
         own = net.fabric.place("gw-a", 1, space, "eth1")
         for prefix in peer.prefixes:

@@ -90,7 +90,7 @@ class OvnPair(FabricPair):
         return site
 
     def form(self) -> None:
-        space = self.lab.namespace("central")
+        space = self.lab.quiet_namespace("central")
         self.central = Central(self.lab, space, self.management.attach("central", 20, space))
         self.central.nbctl("ls-add", "web")
         self.chassis: dict[str, Hypervisor] = {}
@@ -104,7 +104,7 @@ class OvnPair(FabricPair):
 
     def add_hypervisor(self, number: int, *more_macs: str) -> None:
         name = f"hv-{number}"
-        hypervisor = self.chassis[name] = Hypervisor(self.lab, self.hypervisor(name), self.central)
+        hypervisor = self.chassis[name] = Hypervisor(self.lab, self.hypervisor(name, quiet=True), self.central)
         hypervisor.shell(block("sh", "On each hypervisor"))
         self.central.add_guest("web", f"vm-{number}", numbered.address(10 + number), *more_macs)
         hypervisor.plug(f"vm-{number}")

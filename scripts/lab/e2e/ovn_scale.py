@@ -38,7 +38,7 @@ def run(report: Report) -> None:
 def _measure(report: Report, count: int) -> dict[str, float]:
     """From the moment at which the full database can be reached until the gateway has all its MACs."""
     with Lab() as lab:
-        space = lab.namespace("gw")
+        space = lab.quiet_namespace("gw")
         leg = Fabric(lab).attach("gw", 1, space, capture=False)
         lab.veth((space, "trunk"), (space, "switch"))
         server, vnis = Programs(lab, space, "vtep"), range(1, count + 1)

@@ -20,7 +20,7 @@ _SERVERS = range(3)
 def run(report: Report) -> None:
     report.title("OVN: a list of servers, and TLS")
     with Lab() as lab:
-        space = lab.namespace("gw")
+        space = lab.quiet_namespace("gw")
         leg = Fabric(lab).attach("gw", 1, space, capture=False)
         lab.veth((space, "trunk"), (space, "switch"))
         tools = Programs(lab, space, "vtep")

@@ -65,8 +65,8 @@ class Pair:
         try:
             self.management = Management(self.lab)
             self.fabric = Fabric(self.lab, routed=self.ROUTED, mtu=FABRIC_MTU)
-            self.segment = self.lab.namespace("segment")
-            self.stations = self.lab.namespace("stations")
+            self.segment = self.lab.quiet_namespace("segment")
+            self.stations = self.lab.quiet_namespace("stations")
             for station in ("server", "control"):
                 self.lab.veth((self.stations, station), (self.segment, station))
             self.gateways = {name: self._host(name, number)
@@ -100,7 +100,7 @@ class Pair:
         return site(self.fabric, self.physical())
 
     def _host(self, name, number):
-        space = self.lab.namespace(name)
+        space = self.lab.quiet_namespace(name)
         self.fabric.attach(name, number, space, capture=False)
         address = self.management.attach(name, number, space)
         interfaces = {"up0": {"kind": "af_packet", "mtu": FABRIC_MTU}, "guest": {"kind": "af_packet"}}
@@ -205,7 +205,7 @@ class Pair:
 
     def foreign_endpoint(self):
         """The kernel's VXLAN device as one more end of the bridge; it floods to nobody."""
-        leg = self.fabric.kernel_host("k-4", 4, capture=False)
+        leg = self.fabric.kernel_host("k-4", 4, capture=False, quiet=True)
         kernel = KernelBridge(leg, VNI)
         self.gateways[GATEWAYS[0]].apply(json.dumps(
             {"tunnels": [{"name": "k-4", "zone": "dc", "remote": leg.address(4), "bridges": ["web"]}]}))

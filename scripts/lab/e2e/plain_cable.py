@@ -16,7 +16,7 @@ _VID = 101
 def repair_gaps(protocol: type[Stp | Rstp], faults: Iterable[tuple[str, ...]]) -> dict[tuple[str, ...], float]:
     """For each set of cables that is pulled: the servers' longest gap after they are plugged in again."""
     with Lab() as lab:
-        stations, spaces = lab.namespace("stations"), {name: lab.namespace(name) for name in SWITCHES}
+        stations, spaces = lab.quiet_namespace("stations"), {name: lab.quiet_namespace(name) for name in SWITCHES}
         for name, space in spaces.items():
             lab.veth((stations, name), (space, STATION))
         for cable in (DIRECT, CABLE):

@@ -107,7 +107,7 @@ def _cmdline(pid):
 def run(report: Report) -> None:
     report.title("The playground, in a terminal")
     with Lab() as lab:
-        desk = lab.namespace("desk")
+        desk = lab.quiet_namespace("desk")
         has_users = netns.run(*AS_USER, "unshare", "--user", "--map-root-user", "--net", "true", check=False).returncode == 0
         if not has_users:
             report.skip("the playground runs without root", "this machine allows no unprivileged user namespaces")

@@ -22,7 +22,7 @@ EVIDENCE = {"silent-trunk": (STATUS, "== GATEWAY ==.*TRUNK_SILENT"),
 def run(report: Report) -> None:
     report.title("The playground's hidden faults")
     with Lab() as lab:
-        play = Playground(lab, lab.namespace("desk"), "home")
+        play = Playground(lab, lab.quiet_namespace("desk"), "home")
         play.wait_prompt()
         for kind in KINDS:
             play.run(f"fault {kind}")

@@ -128,8 +128,6 @@ def run(report: Report) -> None:
 
 
 def _source_guard(report: Report, pair: GuardedPair, vm: WatchedHost, router: WatchedHost, shared: WatchedHost) -> None:
-    for host in (vm, router):
-        host.sysctl({"ipv6/conf/eth0/disable_ipv6": 0})
     router.ip("address", "add", "fe80::1/64", "dev", "eth0", "nodad")
     vm.ip("address", "add", "2001:db8:1::3/64", "dev", "eth0", "nodad")
     with router.dnsmasq(f"--dhcp-range={LEASED},{LEASED},255.255.255.0"):

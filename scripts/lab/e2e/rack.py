@@ -8,8 +8,10 @@ import json
 import os
 import shutil
 import signal
+import time
 from pathlib import Path
 
+from .. import numbered
 from ..disk import Disk
 from ..gateway import Gateway
 from ..netns import LabError, run, wait_until
@@ -26,6 +28,7 @@ PATIENCE = 45.0  # seconds; bounds a hang
 LEASE_SECONDS = 0.5  # on the rack's timers
 HOLD_SECONDS = 2.0  # the hold time of claims on the rack's timers
 _FIRST_SILENT = 128  # station numbers below it belong to streams
+_SILENT_SECONDS = 180  # leaves a fault two minutes of the ageing time
 _NOT_REDUNDANT = {"SINGLE_FAILURE", "NO_FAILOVER", "MEMBER_SILENT", "FORWARDING_ALONE", "DRAINED", "LAG_MEMBER_OUT",
                   "LINK_DOWN", "TUNNEL_DOWN", "TUNNEL_NO_ROUTE", "NEIGHBOR_UNRESOLVED", "LEASE_LOST"}
 
@@ -56,10 +59,11 @@ class Rack(Pair):
         self._snapshots = 0
         self._judged = 0
         self._silent_hosts = {}  # station: a stream that is sent from the same place
+        self._vms_spoke = 0.0
         super().__init__(report)
 
     def _host(self, name, number):
-        space = self.lab.namespace(name)
+        space = self.lab.quiet_namespace(name)
         self.fabric.attach(name, number, space, capture=False)
         address = self.management.attach(name, number, space)
         cables = ({trunk: (switch, name) for trunk, switch in self.trunks(name).items()} if name in GATEWAYS
@@ -263,10 +267,20 @@ class Rack(Pair):
                 ways[name] = dataclasses.replace(way, to=station)
         self.streams = Tally(self.lab, "streams", ways, places, self.PER_SECOND)
 
-    def introduce_silent_hosts(self):
+    def introduce_silent_hosts(self, *, with_vms=True):
         """Each sends one frame. Flooding would reach an unknown host, whatever the gateways announce."""
         for station, way in self._silent_hosts.items():
-            introduce(*way.source, station, way.vid)
+            if with_vms or way.vid is not None:
+                introduce(*way.source, station, way.vid)
+        if with_vms:
+            self._vms_spoke = time.monotonic()
+
+    def is_forgetting_silent_vms(self) -> bool:
+        """Whether their own host lacks one of their MACs, or soon will by ageing. No gateway announces such a MAC, while a
+        switch may still have it on the former trunk."""
+        vms = {numbered.address(station) for station, way in self._silent_hosts.items() if way.vid is None}
+        known = {entry["mac"] for entry in self.gateways[COMPUTE].macs()}
+        return not vms <= known or time.monotonic() - self._vms_spoke > _SILENT_SECONDS
 
     def traffic(self):
         trunks = {f"trunk of {name}": Place(self.segment, name, None) for name in GATEWAYS}

@@ -59,8 +59,8 @@ class Network:
     """A machine, the gateway, two links to the bond, and a server behind it that tags its frames itself."""
 
     def __init__(self, lab):
-        self.space, self.far = lab.namespace("gw"), lab.namespace("far")
-        self.stations = lab.namespace("stations")
+        self.space, self.far = lab.quiet_namespace("gw"), lab.quiet_namespace("far")
+        self.stations = lab.quiet_namespace("stations")
         for ours, theirs in MEMBERS.items():
             lab.veth((self.space, ours), (self.far, theirs))
         lab.veth((self.space, "vm1"), (self.stations, "machine"))

@@ -59,7 +59,7 @@ def run(report):
 
 
 def _figure(report, lab, figure, bridges):
-    fabric, gateway = lab.namespace("fabric"), lab.namespace("gw")
+    fabric, gateway = lab.quiet_namespace("fabric"), lab.quiet_namespace("gw")
     device = {(bridge, lan): f"{bridge:x}-{lan}" for bridge, ports in bridges.items() for lan in ports}
     on = {lan: [device[bridge, lan] for bridge, ports in bridges.items() if lan in ports]
           for lan in sorted(set("".join(bridges.values())))}

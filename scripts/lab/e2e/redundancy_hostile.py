@@ -85,7 +85,7 @@ def broken(switch):
 def run(report):
     report.title("A stranger on the cable to an LACP partner")
     with Lab() as lab:
-        net = aggregation.Network(lab)
+        net = aggregation.Network(lab, quiet=True)
         net.gateway.start(aggregation.SITE)
         both = tuple(aggregation.MEMBERS.values())
         report.check("both links are in use", net.wait_enabled(*both) and net.gateway.wait_link_up(2)

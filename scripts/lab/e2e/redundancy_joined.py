@@ -24,7 +24,7 @@ class Joined(Pair):
     @functools.cached_property
     def far(self):
         """The namespace of the farther switch."""
-        return self.lab.namespace("far")
+        return self.lab.quiet_namespace("far")
 
     def cables(self):
         return {"near": self.segment, "far": self.far}

@@ -117,8 +117,8 @@ class Ring(Tree):
     nothing, so that the switches forward to them."""
 
     def __init__(self, lab, kind):
-        spaces = {name: lab.namespace(name) for name in (*SWITCHES, *GATEWAYS)}
-        self.stations = lab.namespace("stations")
+        spaces = {name: lab.quiet_namespace(name) for name in (*SWITCHES, *GATEWAYS)}
+        self.stations = lab.quiet_namespace("stations")
         self.gateways = {}
         for switch in SWITCHES:
             lab.veth((self.stations, switch), (spaces[switch], "station"))

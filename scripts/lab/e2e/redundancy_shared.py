@@ -36,8 +36,8 @@ class Triangle:
     """Each switch has a port to either of the others, one to the gateway, and a station."""
 
     def __init__(self, lab):
-        self.spaces = {switch: lab.namespace(switch) for switch in SWITCHES}
-        self.stations, space = lab.namespace("stations"), lab.namespace(GATEWAY)
+        self.spaces = {switch: lab.quiet_namespace(switch) for switch in SWITCHES}
+        self.stations, space = lab.quiet_namespace("stations"), lab.quiet_namespace(GATEWAY)
         for switch in SWITCHES:
             lab.veth((self.stations, switch), (self.spaces[switch], "station"))
             lab.veth((space, switch), (self.spaces[switch], GATEWAY))

@@ -54,8 +54,8 @@ class Rig:
         self.lab = Lab()
         self.lab.__enter__()
         try:
-            self.space = self.lab.namespace("gw")
-            self.peers = self.lab.namespace("peers")
+            self.space = self.lab.quiet_namespace("gw")
+            self.peers = self.lab.quiet_namespace("peers")
             self.mtu = mtu or {}
             self.taps = tuple(taps)
             self.ports = {}

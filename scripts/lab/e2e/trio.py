@@ -47,7 +47,7 @@ class Trio:
         try:
             self.management = Management(self.lab)
             self.fabric = Fabric(self.lab, routed=False, mtu=FABRIC_MTU)
-            self.peers = self.lab.namespace("peers")
+            self.peers = self.lab.quiet_namespace("peers")
             self.gateways, self.guests, self.spaces = {}, {}, {}
             for number, name in enumerate(NAMES, start=1):
                 self._host(name, number)
@@ -61,7 +61,7 @@ class Trio:
             raise
 
     def _host(self, name, number):
-        space = self.spaces[name] = self.lab.namespace(name)
+        space = self.spaces[name] = self.lab.quiet_namespace(name)
         self.fabric.attach(name, number, space)
         address = self.management.attach(name, number, space)
         interfaces = {"up0": {"kind": "af_packet", "mtu": FABRIC_MTU}, "guest": {"kind": "af_packet"}}

@@ -92,7 +92,7 @@ class RingRack(Rack):
 
     @functools.cached_property
     def spaces(self) -> dict[str, str]:
-        return {WEST: self.segment, EAST: self.lab.namespace(EAST)}
+        return {WEST: self.segment, EAST: self.lab.quiet_namespace(EAST)}
 
     def trunks(self, name: str) -> dict[str, str]:
         """Each interface has the name of its switch."""
@@ -175,8 +175,8 @@ class RingRack(Rack):
 
     # Traffic.
 
-    def introduce_silent_hosts(self) -> None:
-        super().introduce_silent_hosts()
+    def introduce_silent_hosts(self, *, with_vms: bool = True) -> None:
+        super().introduce_silent_hosts(with_vms=with_vms)
         if self.protocol is Rstp:
             # When a port opens, Open vSwitch learns there the source of the frame that created its flow for dropping.
             self.streams.mark()
@@ -239,7 +239,7 @@ class LacpSpanRack(SpanRack):
     """
 
     def switch(self) -> None:
-        self._partners = {name: self.lab.namespace(f"lacp-{name}") for name in GATEWAYS}
+        self._partners = {name: self.lab.quiet_namespace(f"lacp-{name}") for name in GATEWAYS}
         for switch, (name, space) in zip(SWITCHES, self._partners.items(), strict=True):
             run("ip", "-n", self.spaces[switch], "link", "set", name, "netns", space, "up")
             self.lab.veth((space, switch), (self.spaces[switch], name))

@@ -29,7 +29,7 @@ class VtepRack(Rack):
 class MlagVtepRack(VtepRack, MlagRack):
     def __init__(self, report):
         super().__init__(report)
-        # A VTEP that waits for one gateway's ARP reply would hold back that gateway's copies of its floods. No DF can
-        # tell such late copies from repeated frames: see "Known holes" in docs/design/failover.md.
+        # As docs/integrate/external-vteps.md advises for `mlag`: a VTEP that waits for one gateway's ARP reply would hold
+        # back that gateway's copies of its floods, and no DF can tell such late copies from repeated frames.
         with inside(self.vtep.leg.namespace):
             write_sysctl(f"net/ipv4/neigh/{self.vtep.leg.device}/unres_qlen_bytes", 0)

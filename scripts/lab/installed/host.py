@@ -40,7 +40,7 @@ class Host:
     def __init__(self, lab: Lab, installation: Installation) -> None:
         self._lab = lab
         self._installation = installation
-        self._server, self._gateway, self._vm = (lab.namespace(node) for node in ("server", "gateway", "vm"))
+        self._server, self._gateway, self._vm = (lab.quiet_namespace(node) for node in ("server", "gateway", "vm"))
         lab.veth((self._server, "eth0"), (self._gateway, "eth1"))
         lab.veth((self._vm, "eth0"), (self._gateway, "vm1"))
         self._socket = installation.prefix / "run/sluice/sluiced.sock"

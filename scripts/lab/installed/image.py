@@ -34,7 +34,7 @@ class _Containers:
 
     def command(self, node: str, options: list[str], program: str) -> list[str]:
         """Makes the node's namespace, and returns the command that starts it."""
-        self.spaces[node] = self._lab.namespace(node)
+        self.spaces[node] = self._lab.quiet_namespace(node)
         return ["podman", "run", "--pull=never", "--name", self.name(node), f"--network=ns:/run/netns/{self.spaces[node]}",
                 *options, self._image, *shlex.split(program)]
 
@@ -90,7 +90,7 @@ def _containerlab(report: Report, lab: Lab, containers: _Containers) -> None:
     import yaml  # type: ignore[import-untyped]  # the other tests of this package run without it
 
     topology = yaml.safe_load(_TOPOLOGY.read_text())["topology"]
-    management = lab.namespace("management")
+    management = lab.quiet_namespace("management")
     lab.execute(management, "ip", "link", "add", "br0", "up", "type", "bridge")
     for node, keys in topology["nodes"].items():
         command = containers.command(node, ["-d", "--privileged", "-v", f"{_TOPOLOGY.parent}:/lab:ro"], keys["cmd"])

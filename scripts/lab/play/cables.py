@@ -5,6 +5,7 @@ import fcntl
 import os
 import struct
 
+from ..fabric import Station
 from ..netns import run
 from ..switch import Access, Switch, SwitchPort, Trunk
 from ..wire import ethernet
@@ -24,6 +25,19 @@ class VethCable:
     def set_plugged(self, is_plugged: bool) -> None:
         run("ip", "-n", self._namespace, "link", "set", self._device, "up" if is_plugged else "down")
         self.is_plugged = is_plugged
+
+
+class GuestCable(VethCable):
+    """Linux deletes the IPv6 addresses of a device that goes down, so plugging restores the guest's."""
+
+    def __init__(self, guest: Station) -> None:
+        super().__init__(guest.namespace, guest.device)
+        self._prefix = f"{guest.v6}/64"
+
+    def set_plugged(self, is_plugged: bool) -> None:
+        super().set_plugged(is_plugged)
+        if is_plugged:
+            run("ip", "-n", self._namespace, "address", "replace", self._prefix, "dev", self._device, "nodad")
 
 
 class SwitchCable:

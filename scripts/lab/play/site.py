@@ -10,13 +10,14 @@ from typing import cast
 
 from ..fabric import Fabric, Station
 from ..gateway import Gateway
+from ..ipv6_router import Ipv6Router
 from ..linux_vtep import LinuxVtep
 from ..management import DEVICE as MANAGEMENT
 from ..management import Management
-from ..netns import PATIENCE, Lab, LabError, inside, run, wait_until, write_sysctl
+from ..netns import PATIENCE, Lab, LabError, run, wait_until
 from ..switch import Access, Switch, Trunk
 from ..witness import Witness
-from .cables import Cable, SwitchCable, VethCable
+from .cables import Cable, GuestCable, SwitchCable, VethCable
 
 GATEWAYS = ("gw-a", "gw-b")
 COMPUTE, WITNESS = "cn-1", "w-1"
@@ -71,7 +72,7 @@ class Site:
         self.sockets: dict[str, str] = {name: host.socket for name, host in self.hosts.items()} | {WITNESS: self.witness.socket}
 
     def _add_host(self, name: str, number: int) -> Gateway:
-        namespace = self.lab.namespace(name)
+        namespace = self.lab.quiet_namespace(name)
         # With a switch in between, a host cannot tell from its own link when the underlay drops large frames.
         self.fabric.attach(name, number, namespace, UPLINK, capture=False, narrow=UNDERLAY_MTU)
         address = self.management.attach(name, number, namespace)
@@ -102,6 +103,7 @@ class Site:
         namespace = self.lab.namespace(name)
         port = self._switch.add_port(name, Access(vid), namespace, "eth0", f"52:54:00:00:{vid}:01")
         self.cables[name] = {"eth0": SwitchCable(self._switch, port)}
+        Ipv6Router(self.lab, namespace, vid)
         return Station(self.lab, name, 1, namespace, network=vid, capture=False)
 
     def _add_guest(self, vid: int) -> Station:
@@ -110,10 +112,9 @@ class Site:
         hypervisor = self.vtep.leg.namespace if vid == VTEP_VID else self.hosts[COMPUTE].namespace
         self.lab.veth((hypervisor, name), (namespace, "eth0"))
         run("ip", "-n", namespace, "link", "set", "eth0", "address", f"52:54:00:00:{vid}:02")
-        with inside(namespace):
-            write_sysctl("net/ipv6/conf/eth0/keep_addr_on_down", 1)
-        self.cables[name] = {"eth0": VethCable(namespace, "eth0")}
-        return Station(self.lab, name, 2, namespace, network=vid, capture=False)
+        guest = Station(self.lab, name, 2, namespace, network=vid, capture=False)
+        self.cables[name] = {"eth0": GuestCable(guest)}
+        return guest
 
     def _document(self) -> str:
         legs = {name: self.fabric.legs[name] for name in self.hosts}

@@ -31,7 +31,7 @@ class ForeignTest(unittest.TestCase):
         return leg, bridge, station
 
     def switch(self, fabric, name, number):
-        leg = fabric.attach(name, number, self.lab.namespace(name))
+        leg = fabric.attach(name, number, self.lab.quiet_namespace(name))
         switch = OpenVswitch(self.lab, leg)
         join(leg, "phy")
         station = self.station(f"vm{number}", number, leg.namespace, f"p{number}")

@@ -82,7 +82,7 @@ class SwitchTest(unittest.TestCase):
         self.lab.__enter__()
         self.addCleanup(self.lab.close)
         self.switch = Switch(self.lab)
-        self.space = self.lab.namespace("stations")
+        self.space = self.lab.quiet_namespace("stations")
         self.ports = {}
 
     def station(self, name, mode):
@@ -143,7 +143,7 @@ class SwitchTest(unittest.TestCase):
     def test_two_kernel_stacks_talk_across_an_access_port_and_native_vlan(self):
         for name, mode, address in (("east", Access(7), "10.9.0.1/24"),
                                     ("west", Trunk(frozenset({7}), native=7), "10.9.0.2/24")):
-            space = self.lab.namespace(name)
+            space = self.lab.quiet_namespace(name)
             self.switch.add_port(name, mode, space, "eth0")
             run("ip", "-n", space, "address", "add", address, "dev", "eth0")
         ping = self.lab.execute(f"{self.lab.identity}-east", "ping", "-c", 1, "-W", PATIENCE, "10.9.0.2")

@@ -16,7 +16,7 @@ class ManagementTest(unittest.TestCase):
         lab.__enter__()
         self.addCleanup(lab.close)
         self.network = Management(lab)
-        self.spaces = {name: lab.namespace(name) for name in ("one", "two")}
+        self.spaces = {name: lab.quiet_namespace(name) for name in ("one", "two")}
         self.sockets = {}
         for number, (name, space) in enumerate(self.spaces.items(), start=1):
             address = self.network.attach(name, number, space)

@@ -12,7 +12,7 @@ from lab.packet_ring import SLOTS, PacketRing
 class PacketRingTest(unittest.TestCase):
     def setUp(self):
         lab = self.enterContext(Lab())
-        space = lab.namespace("ring")
+        space = lab.quiet_namespace("ring")
         lab.veth((space, "near"), (space, "far"))
         self.ring = PacketRing(space, "far")
         self.addCleanup(self.ring.close)

@@ -17,7 +17,7 @@ class TallyTest(unittest.TestCase):
         self.lab = Lab()
         self.lab.__enter__()
         self.addCleanup(self.lab.close)
-        self.space = self.lab.namespace("tally")
+        self.space = self.lab.quiet_namespace("tally")
         self.lab.veth((self.space, "near"), (self.space, "far"))
         self.streams = Tally(self.lab, "streams", {
             "there": Way((self.space, "near"), 100, "far"),
