@@ -32,6 +32,7 @@ pub mod coverage;
 pub mod gateway;
 pub mod heartbeat;
 mod host;
+mod lap;
 pub mod lease;
 pub mod member;
 pub mod paths;

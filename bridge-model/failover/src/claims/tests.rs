@@ -18,6 +18,10 @@ fn name(text: &str) -> Name {
 
 /// Returns a site with the gateways `gw-N` and VLANs 1 to 8. Each VLAN's VNI is `vni` plus its VID.
 fn site(gateways: &[u8], vni: usize, keys: &str) -> Topology {
+    site_with(gateways, vni, keys, &Vec::from_iter(1..=ALL))
+}
+
+fn site_with(gateways: &[u8], vni: usize, keys: &str, vids: &[usize]) -> Topology {
     let each = |line: &dyn Fn(u8) -> String| gateways.iter().map(|n| line(*n)).collect::<String>();
     let hosts = each(&|n| {
         format!(
@@ -27,7 +31,7 @@ fn site(gateways: &[u8], vni: usize, keys: &str) -> Topology {
     let trunks =
         each(&|n| format!("- {{name: t{n}, gatewayBridge: gw, host: gw-{n}, interface: p}}\n"));
     let names = each(&|n| format!("gw-{n},"));
-    let each = |line: &dyn Fn(usize) -> String| (1..=ALL).map(line).collect::<String>();
+    let each = |line: &dyn Fn(usize) -> String| vids.iter().copied().map(line).collect::<String>();
     let bridges = each(&|vid| format!("- {{name: b{vid}, vni: {}}}\n", vni + vid));
     let links = each(&|vid| format!("- {{gatewayBridge: gw, vid: {vid}, bridge: b{vid}}}\n"));
     let text = format!(
@@ -453,4 +457,22 @@ fn forged_and_replayed_claims_neither_stop_a_forwarder_nor_delay_a_takeover() {
         assert!(net.counts()[0] >= share);
     }
     assert_eq!(net.counts(), [ALL]);
+}
+
+#[test]
+fn cl1_lap_returns_to_the_lasting_vlans_while_higher_ones_come_and_go() {
+    let mut net = Net::pair("");
+    net.recorded.clear();
+    for newest in (100..).step_by(2).take(20) {
+        for number in [1, 2] {
+            net.change(number, |node| {
+                node.topology = site_with(&[1, 2], 100, "", &[1, 2, 3, newest, newest + 1]);
+            });
+        }
+        (0..20).for_each(|_| net.step());
+        // The laps that began before the changes are over.
+        net.recorded.retain(|_| newest > 120);
+    }
+    let visited: VlanSet = net.recorded.iter().map(|(vid, _)| *vid).collect();
+    assert!(visited.to_string().starts_with("1-3"), "{visited}");
 }

@@ -9,6 +9,7 @@ use super::format::MAX_ECHOES;
 use super::segment::Segment;
 use super::site::name_digest;
 use super::{Claim, Context, Destination, Flags, Outgoing, Overlay, Run};
+use crate::lap::Lap;
 
 /// Number of claim rounds per hold time.
 pub(crate) const ROUNDS: u8 = 5;
@@ -33,8 +34,7 @@ pub(super) struct Transmitter {
     unanswered: VlanSet,
     /// The VLAN in which a peer was last heard.
     preferred: Option<VlanId>,
-    /// The last VLAN visited in the cycle through all VLANs.
-    lap: Option<VlanId>,
+    lap: Lap,
     repeats_left: u8,
 }
 
@@ -75,10 +75,11 @@ impl Transmitter {
     }
 
     fn advance_lap(&mut self, carried: &VlanSet, steps: usize) -> Vec<VlanId> {
-        let rest = carried.iter().filter(|vid| Some(*vid) > self.lap);
-        let vids: Vec<VlanId> = rest.chain(carried.iter()).take(steps).collect();
-        self.lap = vids.last().copied();
-        vids
+        let mut vids = self.lap.advance(carried, steps);
+        if vids.len() < steps {
+            vids.add(&self.lap.begin(carried, steps - vids.len()));
+        }
+        vids.iter().collect()
     }
 }
 

@@ -5,6 +5,8 @@ use std::time::Duration;
 use bridge_model::topology::VlanSet;
 use bridge_model::types::VlanId;
 
+use crate::lap::Lap;
+
 /// Number of VLANs probed in one round. At this rate, 4094 VLANs take 17 s on the default timers.
 pub(super) const PER_ROUND: usize = 12;
 /// Minimum duration of a lap through all VLANs, which gives every host time to learn of a new VLAN.
@@ -16,26 +18,25 @@ const STRIDE: u64 = 2_654_435_761;
 /// A trunk's position in the cycle that probes each of its VLANs in turn.
 #[derive(Debug, Default)]
 pub(super) struct Sweep {
-    next: usize,
+    rest: Lap,
     pub(super) lap: u32,
-    lap_began: Duration,
+    lap_began: Option<Duration>,
 }
 
 impl Sweep {
     /// Returns the VLANs to probe in this round. Between laps there are none, unless some peer has not been heard in
     /// any VLAN yet.
     pub(super) fn advance(&mut self, now: Duration, vids: &VlanSet, is_searching: bool) -> VlanSet {
-        if self.next >= vids.len() {
-            if now >= self.lap_began + LAP {
-                (self.lap, self.lap_began) = (self.lap.wrapping_add(1), now);
-            } else if !is_searching {
-                return VlanSet::default();
-            }
-            self.next = 0;
+        let next = self.rest.advance(vids, PER_ROUND);
+        if !next.is_empty() {
+            return next;
         }
-        let first = self.next;
-        self.next += PER_ROUND;
-        vids.iter().skip(first).take(PER_ROUND).collect()
+        if self.lap_began.is_none_or(|began| now >= began + LAP) {
+            (self.lap, self.lap_began) = (self.lap.wrapping_add(1), Some(now));
+        } else if !is_searching {
+            return next;
+        }
+        self.rest.begin(vids, PER_ROUND)
     }
 }
 

@@ -105,3 +105,14 @@ fn r8_observations_expire_without_their_peer() {
     bench.run(3 * SECOND);
     assert_eq!(observed(&bench), 600);
 }
+
+#[test]
+fn r8_lap_skips_no_vlan_while_lower_ones_are_deleted() {
+    let (mut sweep, mut vids) = (sweep::Sweep::default(), (1..=100).map(vid).collect::<VlanSet>());
+    let mut probed = VlanSet::default();
+    for lowest in 1..=9 {
+        probed.add(&sweep.advance(Duration::ZERO, &vids, false));
+        vids.remove(vid(lowest));
+    }
+    assert_eq!(probed.to_string(), "1-100");
+}
