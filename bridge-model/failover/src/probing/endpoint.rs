@@ -9,12 +9,13 @@ use bridge_model::compile::NameHash;
 use bridge_model::topology::VlanSet;
 use bridge_model::types::{Name, VlanId};
 
+use super::company::Company;
 use super::finding::{Damping, Finding};
 use super::hold_down::{BackOff, HoldDown};
 use super::path::{Intake, Path};
 use super::site::Plan;
 use super::sweep::{self, Sweep};
-use super::{Counters, Cover, Fault, Origin, Probe, Readings, Report, Sighting, Signal, Stamp};
+use super::{Counters, Cover, Fault, Probe, Readings, Report, Sighting, Signal, Stamp};
 use crate::timing::Timing;
 
 #[derive(Debug)]
@@ -39,7 +40,7 @@ pub(super) struct Endpoint {
 }
 
 /// The withdrawal of an endpoint whose switch port passes nothing.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Withdrawal {
     fault: Fault,
     /// The peer whose reports identified the fault.
@@ -100,7 +101,7 @@ impl Endpoint {
     }
 
     pub(super) fn suspect_vlans(&self) -> VlanSet {
-        let suspect = self.paths.iter().flat_map(|path| path.vlans.suspect().iter());
+        let suspect = self.paths.iter().flat_map(|path| path.suspect_vlans().iter());
         suspect.chain(self.lacking.keys().copied()).collect()
     }
 
@@ -122,29 +123,19 @@ impl Endpoint {
         }
     }
 
-    pub(super) fn record_probe(&mut self, now: Duration, probe: &Probe) {
-        if let Some(sender) = self.position(probe.trunk)
-            && self.paths[sender].record_probe(probe)
-        {
-            self.record_signal(now, sender, probe.vid);
+    pub(super) fn record_probe(&mut self, probe: &Probe) {
+        if let Some(sender) = self.position(probe.trunk) {
+            self.has_received |= self.paths[sender].record_probe(probe);
         }
     }
 
-    pub(super) fn record_claim(&mut self, now: Duration, host: &Name, vid: VlanId) {
+    pub(super) fn record_claim(&mut self, host: &Name, vid: VlanId) {
         if let Some(sender) = self.paths.iter().position(|path| path.peer.host == *host)
             && self.plan.signal == Signal::Claims
         {
             self.paths[sender].record_claim(vid);
             self.heard.insert(self.paths[sender].peer.name.clone());
-            self.record_signal(now, sender, vid);
-        }
-    }
-
-    /// On the paths to the other peers, a signal counts as a flooded frame from an end host.
-    fn record_signal(&mut self, now: Duration, sender: usize, vid: VlanId) {
-        self.has_received = true;
-        for (_, path) in self.paths.iter_mut().enumerate().filter(|(at, _)| *at != sender) {
-            path.record_frame(now, Sighting { vid, origin: Origin::PhysicalFlood });
+            self.has_received = true;
         }
     }
 
@@ -177,17 +168,20 @@ impl Endpoint {
             is_overrun: self.overrun_at.is_some_and(|at| now < at + Timing::PROBE_EXCUSE),
             has_lost_bpdus: self.plan.has_tree
                 && self.bpdu_at.is_some_and(|at| now >= at + bpdu_lifetime),
-            is_unreached: !self.has_received && self.overrun_at.is_none() && !self.plan.has_tree,
+            is_excused: self.overrun_at.is_some() || self.plan.has_tree,
         }
     }
 
     /// Evaluates the round. Returns the VLANs in which the switch may have missed this endpoint's announcements.
     pub(super) fn end_round(&mut self, now: Duration, readings: &Readings) -> VlanSet {
         let (intake, mut repaired) = (self.intake(now, readings), VlanSet::default());
-        for path in &mut self.paths {
-            repaired.add(&path.end_round(now, readings, intake, &mut self.damping));
+        let withdrawn = self.withdrawn_vids();
+        for at in 0..self.paths.len() {
+            let company = Company::of(&self.paths, at, readings);
+            let facts = (intake, company.without(self.withdrawal.is_some(), &withdrawn));
+            repaired.add(&self.paths[at].end_round(now, readings, facts, &mut self.damping));
         }
-        self.withdrawal = match self.withdrawal.take() {
+        self.withdrawal = match self.withdrawal.clone() {
             Some(withdrawal) => self.review_withdrawal(now, readings, withdrawal),
             None => self.withdraw(now, readings),
         };
@@ -199,8 +193,20 @@ impl Endpoint {
         repaired
     }
 
+    /// Whether a finding is against the endpoint, or was and the path is still broken.
+    fn is_accused(&self) -> bool {
+        self.paths.iter().any(|path| match path.finding() {
+            Finding::Here(_) => true,
+            Finding::Unclear(_) => self.withdrawal.is_some(),
+            _ => false,
+        })
+    }
+
+    /// Whether the endpoint exchanges signals with a peer that is not cut off along with it.
     fn is_passing(&self) -> bool {
-        self.paths.iter().any(|path| path.finding() == Finding::Passing)
+        let is_accused = self.is_accused();
+        let mut passing = self.paths.iter().filter(|path| path.finding() == Finding::Passing);
+        passing.any(|path| !(is_accused && path.is_peer_accused()))
     }
 
     /// Returns the union of `vids` over all paths.
@@ -208,7 +214,7 @@ impl Endpoint {
         self.paths.iter().fold(VlanSet::default(), |all, path| all.union(&vids(path)))
     }
 
-    /// Returns the paths that show this endpoint to be at fault; none if it still exchanges signals with any peer.
+    /// Returns the paths that show this endpoint to be at fault; none while it [is passing](Self::is_passing).
     fn faults(&self) -> impl Iterator<Item = (&Path, Fault)> {
         let is_passing = self.is_passing();
         self.paths.iter().filter_map(move |path| match path.finding() {
@@ -246,8 +252,14 @@ impl Endpoint {
     /// Withdraws the VLANs that the switch port lacks, until their hold-down is over or the evidence turns. This needs
     /// no cover, because a host goes on forwarding a withdrawn VLAN until a sibling requests it.
     fn review_vlans(&mut self, now: Duration, timing: &Timing) {
-        let (passing, cleared) = (self.on_any_path(Path::passing), self.on_any_path(Path::cleared));
-        let mut lacking = self.on_any_path(Path::lacking_here).difference(&passing);
+        let accused = self.on_any_path(Path::lacking_here);
+        let passing = self.on_any_path(|path| {
+            let passing = path.passing();
+            if path.is_peer_accused() { passing.difference(&accused) } else { passing }
+        });
+        let abandoned = self.on_any_path(Path::withdrawn).difference(&self.on_any_path(Path::kept));
+        let cleared = self.on_any_path(Path::lacking_there).union(&abandoned);
+        let mut lacking = accused.difference(&passing);
         self.lacking.retain(|&vid, hold_down| {
             let is_over = hold_down.advance(now, passing.contains(vid));
             lacking.contains(vid) || !(is_over || cleared.contains(vid))
@@ -289,6 +301,7 @@ impl Endpoint {
 
     /// Returns this round's reports, each with the host of its receiver.
     pub(super) fn reports(&self, stamp: Stamp) -> impl Iterator<Item = (&Name, Report)> {
+        let is_accused = self.is_accused() || !self.on_any_path(Path::lacking_here).is_empty();
         self.paths.iter().map(move |path| {
             let report = Report {
                 from: NameHash::of(&self.plan.name),
@@ -298,6 +311,7 @@ impl Endpoint {
                 signal: self.plan.signal,
                 evidence: path.evidence(),
                 is_withdrawn: self.withdrawal.is_some(),
+                is_accused,
                 reads_both_bitmaps: true,
                 vlans: path.vlan_report(self.withdrawn_vids()),
             };

@@ -19,7 +19,7 @@
 //! | 8, 8 | the sender's run and round |
 //! | 8, 8 | run and round of the receiver's last report |
 //! | 1 | [`Hearing`]: 0 unsure, 1 yes, 2 no |
-//! | 1 | flags: 1 receives, 2 sees floods, 4 withdrawn, 8 reads both bitmaps, 16 the signals are claims, 32 BPDUs have ceased, 64 unreached |
+//! | 1 | flags: 1 receives, 2 sees floods, 4 withdrawn, 8 reads both bitmaps, 16 the signals are claims, 32 BPDUs have ceased, 64 unreached, 128 accused |
 //! | 0, 512 or 1024 | [`VlanReport`]: a bit for each VID, least significant first, in up to two bitmaps. Set in the first: lacking; in the second: unheard; in both: withdrawn |
 //! | 16 | HMAC-SHA256 over all before it, first half |
 
@@ -48,6 +48,7 @@ const BOTH_BITMAPS: u8 = 8;
 const BY_CLAIMS: u8 = 16;
 const LOST_BPDUS: u8 = 32;
 const UNREACHED: u8 = 64;
+const ACCUSED: u8 = 128;
 
 /// Identifies the round in which a message was sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -88,13 +89,13 @@ pub enum Hearing {
 pub struct Evidence {
     /// Whether the other trunk's probes arrive.
     pub hearing: Hearing,
-    /// The other trunk's probes do not arrive, but other frames recently have, so this trunk can receive.
+    /// The other trunk's probes do not arrive, but those of an end host or a third party do, so this trunk can receive.
     pub receives: bool,
     /// The other trunk may be deaf, and this trunk has received a flooded frame that should have reached both.
     pub sees_floods: bool,
     /// BPDUs have ceased. Some port of a cable always sends them, so this trunk cannot receive.
     pub has_lost_bpdus: bool,
-    /// The trunk has received nothing since it got carrier, and cannot yet tell whether claims should arrive.
+    /// The trunk has heard neither the other nor an end host since it got carrier, and cannot yet tell whether claims should arrive.
     pub is_unreached: bool,
 }
 
@@ -122,6 +123,9 @@ pub struct Report {
     pub evidence: Evidence,
     /// Whether the sending trunk is withdrawn, and so cannot take over any VLAN.
     pub is_withdrawn: bool,
+    /// A finding is against the sender or one of its VLANs, so its signals clear no trunk that is accused too. Release
+    /// 0.5.0 and earlier neither set nor read this.
+    pub is_accused: bool,
     /// False for release 0.3.0 and earlier, which discard a report with unheard or withdrawn VLANs.
     pub reads_both_bitmaps: bool,
     /// The sender's observations of single VLANs.
@@ -215,6 +219,7 @@ impl Report {
                 | flag(evidence.has_lost_bpdus, LOST_BPDUS)
                 | flag(evidence.is_unreached, UNREACHED)
                 | flag(self.is_withdrawn, WITHDRAWN)
+                | flag(self.is_accused, ACCUSED)
                 | flag(self.reads_both_bitmaps, BOTH_BITMAPS)
                 | flag(self.signal == Signal::Claims, BY_CLAIMS),
         );
@@ -242,6 +247,7 @@ impl Report {
             signal: if flags & BY_CLAIMS == 0 { Signal::Probes } else { Signal::Claims },
             evidence,
             is_withdrawn: flags & WITHDRAWN != 0,
+            is_accused: flags & ACCUSED != 0,
             reads_both_bitmaps: flags & BOTH_BITMAPS != 0,
             vlans: VlanReport::read(bitmaps)?,
         })
@@ -317,6 +323,7 @@ mod tests {
                     is_unreached: hearing == Hearing::Unsure,
                 },
                 is_withdrawn: hearing == Hearing::Unsure,
+                is_accused: hearing == Hearing::Yes,
                 reads_both_bitmaps: receives,
                 signal: if receives { Signal::Claims } else { Signal::Probes },
                 vlans: VlanReport { unheard, lacking, withdrawn },

@@ -10,6 +10,7 @@
 //!
 //! Silence is counted in rounds, not in time, so a stalled host causes no false verdict at either end.
 
+mod company;
 mod continuity;
 mod endpoint;
 mod finding;
@@ -91,6 +92,8 @@ pub struct Sighting {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
     Unknown,
+    /// An end host of the physical network, because no other trunk forwards the VLAN.
+    Physical,
     /// A broadcast or multicast from an end host of the physical network, which the other trunks must have received too.
     PhysicalFlood,
     /// An end host of the overlay, so the trunk of the VLAN's forwarder has sent it.
@@ -205,10 +208,10 @@ impl Prober {
     pub fn handle(&mut self, now: Duration, event: Event<'_>) -> Vec<Action> {
         match event {
             Event::Configured(host) => self.configure(host),
-            Event::Probe(trunk, probe) => self.on(trunk, |one| one.record_probe(now, &probe)),
+            Event::Probe(trunk, probe) => self.on(trunk, |one| one.record_probe(&probe)),
             Event::Claim(trunk, vid, claim) => self.on(trunk, |one| {
                 if claim.was_sent_in(&one.plan.gateway_bridge, vid) {
-                    one.record_claim(now, &claim.host, vid);
+                    one.record_claim(&claim.host, vid);
                 }
             }),
             Event::Bpdu(trunk) => self.on(trunk, |one| one.record_bpdu(now)),

@@ -5,6 +5,7 @@ use std::time::Duration;
 use bridge_model::topology::VlanSet;
 use bridge_model::types::VlanId;
 
+use super::company::Company;
 use super::finding::{Damping, Finding};
 use super::site::Peer;
 use super::sweep::PER_ROUND;
@@ -36,8 +37,8 @@ pub(super) struct Intake {
     /// This host may itself have dropped probes.
     pub(super) is_overrun: bool,
     pub(super) has_lost_bpdus: bool,
-    /// Nothing has arrived since the trunk got carrier, and no spanning tree could explain that.
-    pub(super) is_unreached: bool,
+    /// If nothing has arrived since the trunk got carrier, an overrun or a spanning tree could explain that.
+    pub(super) is_excused: bool,
 }
 
 #[derive(Debug)]
@@ -50,6 +51,12 @@ pub(super) struct Path {
     interrupted: VlanSet,
     /// The peer's round in which the current lap of its claims began.
     claim_lap: u64,
+    /// The peer or an end host has been heard since the trunk got carrier.
+    is_reached: bool,
+    /// Another peer is heard, so the trunk's counters do not show whether an end host is.
+    has_company: bool,
+    /// The VLANs that such peers forwarded when this round began.
+    forwarded_by_company: VlanSet,
     /// The probing state of the path; discarded when the peer stops sending reports.
     session: Option<Session>,
 }
@@ -65,12 +72,14 @@ struct Session {
     /// Number of further reports that may arrive without a probe and not count as losses, while the peer searches for a
     /// working VLAN.
     grace: usize,
-    /// When this trunk last received any frame while the peer's probes were not arriving.
+    /// When this trunk last received a frame of an end host while the peer's probes were not arriving.
     received_at: Option<Duration>,
     /// When this trunk last received a flooded frame while the peer may have been deaf.
     flooded_at: Option<Duration>,
     /// The VLANs in which frames from the overlay have arrived in this round.
     from_overlay: VlanSet,
+    /// Those with frames of unknown origin. They are judged at the end of the round, by who has forwarded in it.
+    from_unknown: VlanSet,
     /// When a frame that the peer has forwarded last arrived, while its signals did not.
     forwarded_at: Option<Duration>,
     /// A time until which signals passed both ways.
@@ -85,8 +94,17 @@ impl Path {
     pub(super) fn new(peer: &Peer) -> Self {
         let mut vlans = Vlans::default();
         vlans.share(&peer.shared);
-        let (stamp, interrupted, claim_lap) = Default::default();
-        Self { peer: peer.clone(), vlans, stamp, interrupted, claim_lap, session: None }
+        Self {
+            peer: peer.clone(),
+            vlans,
+            stamp: Stamp::default(),
+            interrupted: VlanSet::default(),
+            claim_lap: 0,
+            is_reached: false,
+            has_company: false,
+            forwarded_by_company: VlanSet::default(),
+            session: None,
+        }
     }
 
     pub(super) fn with_peer(mut self, peer: &Peer) -> Self {
@@ -114,14 +132,43 @@ impl Path {
         self.session.is_some() && self.finding() == Finding::Unknown
     }
 
+    /// Whether the peer's signals have arrived, and are not yet known to be lost.
+    pub(super) fn is_heard(&self) -> bool {
+        self.session
+            .as_ref()
+            .is_some_and(|one| one.has_signal || matches!(one.missed, Some(..BROKEN)))
+    }
+
+    /// Whether signals pass both ways now. A finding takes longer, and outlasts a stall of the peer.
+    pub(super) fn is_exchanging(&self) -> bool {
+        let session = self.session.as_ref().filter(|one| one.report_age <= DOUBTFUL.into());
+        session.is_some_and(|one| one.hearings() == [Hearing::Yes; 2])
+    }
+
+    /// Whether the peer says that a finding is against it.
+    pub(super) fn is_peer_accused(&self) -> bool {
+        self.report().is_some_and(|report| report.is_accused)
+    }
+
+    /// The VLANs that the peer's host forwards.
+    pub(super) fn forwarded(&self, readings: &Readings) -> VlanSet {
+        readings.peers.get(&self.peer.name).map(|peer| peer.forwarded.clone()).unwrap_or_default()
+    }
+
     /// Whether individual data frames could help to locate a fault.
     pub(super) fn is_in_doubt(&self) -> bool {
-        self.session.as_ref().is_some_and(|Session { report: there, missed, .. }| {
-            *missed >= Some(DOUBTFUL)
+        self.session.as_ref().is_some_and(|session @ Session { report: there, .. }| {
+            session.needs_reception()
                 || there.evidence.may_be_deaf()
                 || !there.vlans.unheard.is_empty()
                 || !self.vlans.suspect().is_empty()
         })
+    }
+
+    /// The VLANs in which a frame of an end host is evidence that the trunk's counters cannot give.
+    pub(super) fn suspect_vlans(&self) -> &VlanSet {
+        let is_lost = self.session.as_ref().is_some_and(Session::needs_reception);
+        if is_lost && self.has_company { &self.peer.shared } else { self.vlans.suspect() }
     }
 
     /// For how long the path has been broken, if it has worked before.
@@ -147,9 +194,18 @@ impl Path {
         self.vlans_where(|there| self.vlans.lacking_here(there))
     }
 
-    /// The VLANs whose loss is not, or not only, this end's fault.
-    pub(super) fn cleared(&self) -> VlanSet {
-        self.vlans_where(|there| self.vlans.receiving().union(&there.withdrawn))
+    pub(super) fn lacking_there(&self) -> VlanSet {
+        self.vlans_where(|there| self.vlans.lacking_there(there))
+    }
+
+    /// The VLANs that the peer has withdrawn.
+    pub(super) fn withdrawn(&self) -> VlanSet {
+        self.vlans_where(|there| there.withdrawn.clone())
+    }
+
+    /// The shared VLANs that the peer has not withdrawn.
+    pub(super) fn kept(&self) -> VlanSet {
+        self.vlans_where(|there| self.peer.shared.difference(&there.withdrawn))
     }
 
     /// The VLANs in which signals are lost, and the peer's switch port is not shown to be the cause.
@@ -210,13 +266,14 @@ impl Path {
     pub(super) fn record_probe(&mut self, probe: &Probe) -> bool {
         let session = self.session.as_mut().filter(|_| is_fresh(probe.stamp, self.stamp));
         let Some(session) = session else { return false };
-        session.has_signal = true;
+        (session.has_signal, self.is_reached) = (true, true);
         self.vlans.record_signal(probe.vid, probe.lap.into());
         true
     }
 
     /// Records a claim of the peer. Claims visit one further VLAN in each round, and do not number their laps.
     pub(super) fn record_claim(&mut self, vid: VlanId) {
+        self.is_reached = true;
         let Some(session) = &mut self.session else { return };
         session.has_signal = true;
         let lap_rounds = (self.peer.vlan_count as u64 + 1).max(claims::ROUNDS.into());
@@ -226,16 +283,45 @@ impl Path {
         self.vlans.record_signal(vid, self.claim_lap);
     }
 
-    /// Records a received frame other than a probe of this peer.
+    /// Records a data frame.
     pub(super) fn record_frame(&mut self, now: Duration, sighting: Sighting) {
+        let Some(session) = &mut self.session else { return };
+        match sighting.origin {
+            Origin::Overlay => session.from_overlay.insert(sighting.vid),
+            Origin::Unknown => session.from_unknown.insert(sighting.vid),
+            Origin::Physical | Origin::PhysicalFlood => self.record_end_host(now, sighting),
+        }
+    }
+
+    fn record_end_host(&mut self, now: Duration, sighting: Sighting) {
+        self.is_reached = true;
         let Some(session) = &mut self.session else { return };
         self.vlans.record_frame(sighting, &session.report.vlans);
         session.note_reception(now);
-        session.from_overlay.extend((sighting.origin == Origin::Overlay).then_some(sighting.vid));
         let is_due_there =
             sighting.origin == Origin::PhysicalFlood && self.peer.shared.contains(sighting.vid);
         if is_due_there && session.report.evidence.may_be_deaf() {
             session.flooded_at = Some(now);
+        }
+    }
+
+    /// Takes the other frames of this round for those of end hosts, unless another peer may have sent them.
+    fn attribute_frames(&mut self, now: Duration, has_data: bool, company: &Company) {
+        let is_reached = has_data && !company.is_heard;
+        self.is_reached |= is_reached;
+        let mut forwarded =
+            std::mem::replace(&mut self.forwarded_by_company, company.forwarded.clone());
+        forwarded.add(&company.forwarded);
+        let Some(session) = &mut self.session else { return };
+        if is_reached {
+            session.note_reception(now);
+        }
+        let mut vids = std::mem::take(&mut session.from_unknown).difference(&forwarded);
+        if !company.is_heard {
+            vids.add(&session.from_overlay);
+        }
+        for vid in vids.iter() {
+            self.record_end_host(now, Sighting { vid, origin: Origin::Physical });
         }
     }
 
@@ -244,10 +330,12 @@ impl Path {
         &mut self,
         now: Duration,
         readings: &Readings,
-        intake: Intake,
+        (intake, company): (Intake, Company),
         damping: &mut Damping,
     ) -> VlanSet {
-        self.update_session(now, readings, intake, damping);
+        self.attribute_frames(now, intake.has_data, &company);
+        self.update_session(now, readings, (intake, company.has_third_party), damping);
+        (self.has_company, self.vlans.vouched) = (company.is_heard, company.vouched);
         self.vlans.count_round(intake.is_overrun || self.evidence().hearing != Hearing::Yes);
         match self.finding() {
             Finding::Passing => {
@@ -268,25 +356,25 @@ impl Path {
         &mut self,
         now: Duration,
         readings: &Readings,
-        intake: Intake,
+        (intake, has_third_party): (Intake, bool),
         damping: &mut Damping,
     ) {
+        let of_peer = self.forwarded(readings);
         self.session.take_if(|session| session.report_age >= STALE);
         let Some(session) = &mut self.session else { return };
         let (timing, has_report) = (&readings.timing, session.report_age == 0);
         session.report_age += 1;
-        if intake.has_data {
-            session.note_reception(now);
-        }
-        let of_peer = readings.peers.get(&self.peer.name).map(|peer| &peer.forwarded);
-        let forwarded = session.take_forwarded(now, of_peer.unwrap_or(&VlanSet::default()));
+        let forwarded = session.take_forwarded(now, &of_peer);
         self.vlans.excuse(&forwarded);
         if std::mem::take(&mut session.has_signal) {
             (session.missed, session.grace, session.received_at) = (Some(0), 0, None);
         } else if has_report {
             session.record_miss(now, intake);
         }
-        session.update_evidence(now, timing, intake);
+        session.update_evidence(now, timing, intake, self.is_reached);
+        if has_third_party {
+            session.add_third_party();
+        }
         if has_report && let Some(finding) = session.confirm() {
             let detection = session.report.signal.round(timing) * (BROKEN + CONFIRMED);
             session.finding = damping.apply(now, timing, detection, [session.finding, finding]);
@@ -313,6 +401,7 @@ impl Session {
             received_at: None,
             flooded_at: None,
             from_overlay: VlanSet::default(),
+            from_unknown: VlanSet::default(),
             forwarded_at: None,
             passed_at: None,
             evidence: NO_EVIDENCE,
@@ -324,6 +413,13 @@ impl Session {
 
     const fn hearings(&self) -> [Hearing; 2] {
         [self.evidence.hearing, self.report.evidence.hearing]
+    }
+
+    /// Whether it matters that this trunk receives from an end host.
+    fn needs_reception(&self) -> bool {
+        self.missed >= Some(DOUBTFUL)
+            || self.report.evidence.is_unreached
+            || self.evidence.is_unreached
     }
 
     fn note_reception(&mut self, now: Duration) {
@@ -362,7 +458,13 @@ impl Session {
         }
     }
 
-    fn update_evidence(&mut self, now: Duration, timing: &Timing, intake: Intake) {
+    fn update_evidence(
+        &mut self,
+        now: Duration,
+        timing: &Timing,
+        intake: Intake,
+        is_reached: bool,
+    ) {
         let (there, memory) = (self.report.evidence, timing.probe_evidence());
         // A flood expires in half the time of `receives`, or one that reached both trunks would show that the peer cannot
         // receive. It has certainly missed a peer that is unreached.
@@ -378,13 +480,22 @@ impl Session {
             receives: self.received_at.is_some_and(|at| now < at + memory),
             sees_floods: self.flooded_at.is_some(),
             has_lost_bpdus: intake.has_lost_bpdus,
-            is_unreached: intake.is_unreached && awaits_claims,
+            is_unreached: awaits_claims && !is_reached && !intake.is_excused,
         };
         if self.hearings() == [Hearing::Yes; 2] {
             // The peer's last signal, and its word on this end's, are each some rounds old. A round without a report
             // counts no miss, and adds one more.
             self.passed_at =
                 Some(now.saturating_sub(self.report.signal.round(timing) * (DOUBTFUL + 2)));
+        }
+    }
+
+    /// Lets the signals of a third party stand in for an end host's floods, unless the peer has such frames itself.
+    fn add_third_party(&mut self) {
+        let there = self.report.evidence;
+        if !there.receives && !there.sees_floods {
+            self.evidence.receives |= self.missed >= Some(DOUBTFUL) || there.is_unreached;
+            self.evidence.sees_floods |= there.may_be_deaf();
         }
     }
 

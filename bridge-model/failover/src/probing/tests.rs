@@ -2,6 +2,7 @@
 //! faults.
 
 mod own_frames;
+mod racks;
 mod vlans;
 
 use bridge_model::compile::{HostView, InterfaceView, Link};
@@ -33,6 +34,10 @@ struct Port {
     /// The VLANs that the trunk's host forwards.
     forwarded: VlanSet,
     counters: Counters,
+    /// The port is on a rack's switch, and `fault` and `pruned` are those of its uplink.
+    is_in_rack: bool,
+    /// The frame that this port alone receives in every round.
+    own_traffic: Option<Sighting>,
 }
 
 impl Port {
@@ -73,7 +78,7 @@ impl Bench {
         let topology = topology(hosts, vlans, edit);
         Self {
             now: Duration::ZERO,
-            probers: (0..3).map(|host| prober(&topology, host)).collect(),
+            probers: (0..4).map(|host| prober(&topology, host)).collect(),
             ports: hosts.iter().map(|&host| Port { host, ..Port::default() }).collect(),
             cover: Cover::Assigned,
             traffic: None,
@@ -88,12 +93,12 @@ impl Bench {
 
     /// Changes the number of VLANs.
     fn configure(&mut self, hosts: &[usize], vlans: u16) {
-        let topology = topology(hosts, vlans, |text| text);
+        self.apply(&topology(hosts, vlans, |text| text));
+    }
+
+    fn apply(&mut self, topology: &Topology) {
         for (host, prober) in (0..).zip(&mut self.probers) {
-            prober.handle(
-                self.now,
-                Event::Configured(Host { topology: &topology, view: &view(host) }),
-            );
+            prober.handle(self.now, Event::Configured(Host { topology, view: &view(host) }));
         }
     }
 
@@ -108,13 +113,14 @@ impl Bench {
         for _ in 0..rounds {
             self.now += Timing::default().probe_round();
             for (at, port) in self.ports.iter_mut().enumerate() {
-                if let Some(frame) = self.traffic.filter(|frame| port.receives(frame.vid)) {
+                let shared = self.traffic.filter(|frame| port.receives(frame.vid));
+                for frame in shared.into_iter().chain(port.own_traffic) {
                     port.counters.data += 1;
                     self.probers[port.host].handle(self.now, Event::Frame(&trunk(at), frame));
                 }
             }
             let stalled = self.stalled;
-            for host in (0..3).filter(|host| Some(*host) != stalled) {
+            for host in (0..4).filter(|host| Some(*host) != stalled) {
                 self.round(host);
             }
         }
@@ -150,13 +156,20 @@ impl Bench {
     fn flood(&mut self, from: usize, probe: Probe) {
         self.dice = self.dice.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         let is_throttled = (self.dice >> 33) % 100 < self.ports[from].throttled;
-        let is_sent =
-            !is_throttled && self.ports[from].sends(probe.vid) && !self.split.contains(probe.vid);
-        for (at, port) in self.ports.iter().enumerate() {
-            if is_sent && at != from && port.receives(probe.vid) {
-                self.probers[port.host].handle(self.now, Event::Probe(&trunk(at), probe));
+        if !is_throttled {
+            for at in self.receivers(from, probe.vid) {
+                self.probers[self.ports[at].host].handle(self.now, Event::Probe(&trunk(at), probe));
             }
         }
+    }
+
+    /// The ports that get a flood from the trunk `from`.
+    fn receivers(&self, from: usize, vid: VlanId) -> Vec<usize> {
+        let is_sent = self.ports[from].sends(vid) && !self.split.contains(vid);
+        let receives = |port: &Port| {
+            port.is_in_rack && self.ports[from].is_in_rack || is_sent && port.receives(vid)
+        };
+        (0..self.ports.len()).filter(|at| *at != from && receives(&self.ports[*at])).collect()
     }
 
     fn is_withdrawn(&self, at: usize) -> bool {
@@ -187,7 +200,7 @@ fn topology(hosts: &[usize], vlans: u16, edit: impl Fn(String) -> String) -> Top
     });
     let link = |vid| format!("{{gatewayBridge: gw, vid: {vid}, bridge: b{vid}}}");
     let text = format!(
-        "hosts: [{{name: h0}}, {{name: h1}}, {{name: h2}}]
+        "hosts: [{{name: h0}}, {{name: h1}}, {{name: h2}}, {{name: h3}}]
 gatewayBridges: [{{name: gw, trunkProbes: true}}]
 trunks: [{}]\nbridges: [{}]\nvlanLinks: [{}]",
         list(trunks.collect()),
@@ -212,7 +225,7 @@ fn view(host: u64) -> HostView {
         mac: MacAddr::ZERO,
         link: Link::Up,
     };
-    HostView::new(name(&format!("h{host}")), ["p0", "p1", "p2"].map(interface).into())
+    HostView::new(name(&format!("h{host}")), ["p0", "p1", "p2", "p3"].map(interface).into())
 }
 
 fn prober(topology: &Topology, host: u64) -> Prober {
@@ -398,7 +411,7 @@ fn r8_claims_that_passed_before_a_loss_of_carrier_are_expected_after_it() {
     let site = topology(&[0, 1], 2, |text| text.replace("true", "false"));
     for (host, sender) in [(0, "h1"), (1, "h0")] {
         let (prober, up) = (&mut bench.probers[host], view(host as u64));
-        prober.on(&trunk(host), |endpoint| endpoint.record_claim(bench.now, &name(sender), vid(1)));
+        prober.on(&trunk(host), |endpoint| endpoint.record_claim(&name(sender), vid(1)));
         let mut down = up.clone();
         down.interfaces[host].link = Link::Down;
         for view in [&down, &up] {
@@ -536,6 +549,7 @@ fn r8_stale_probes_and_reports_are_ignored() {
                 is_unreached: false,
             },
             is_withdrawn: false,
+            is_accused: false,
             signal: Signal::Probes,
             reads_both_bitmaps: true,
             vlans: VlanReport::default(),

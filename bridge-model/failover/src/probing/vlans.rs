@@ -65,6 +65,8 @@ pub(super) struct Vlans {
     flooded: Seen,
     /// Signals in VLANs that were unheard. The peer may not have noticed the repair yet.
     repaired: Seen,
+    /// The VLANs in which signals pass between this end and all its other peers.
+    pub(super) vouched: VlanSet,
 }
 
 impl Vlans {
@@ -115,16 +117,21 @@ impl Vlans {
         self.heard().difference(&self.stale)
     }
 
-    /// The unheard VLANs in which this end receives other frames.
-    pub(super) fn receiving(&self) -> VlanSet {
+    /// The unheard VLANs in which this end receives frames of end hosts.
+    fn receiving(&self) -> VlanSet {
         self.received.settled(self.laps).intersection(self.unheard())
     }
 
     /// The VLANs that the peer's switch port lacks: its signals do not arrive while other frames do, or it misses
-    /// floods that arrive here.
+    /// floods that arrive here. Without such frames a third party decides, until the peer has evidence or has given in.
     pub(super) fn lacking_there(&self, there: &VlanReport) -> VlanSet {
         let deaf = self.flooded.settled(self.laps).intersection(&there.unheard);
-        self.receiving().union(&deaf)
+        let undecided = self.unheard().difference(&there.lacking).difference(&there.withdrawn);
+        let vouched = undecided.union(&there.unheard).intersection(&self.vouched);
+        // A withdrawal is confirmed at once, or the peer could take the same flood for a turn of the evidence.
+        let mut confirmed = there.withdrawn.intersection(self.unheard());
+        confirmed.retain(|vid| self.received.0.contains_key(&vid));
+        self.receiving().union(&deaf).union(&vouched).union(&confirmed)
     }
 
     /// The VLANs that this end's switch port lacks: the peer says so, and nothing here speaks against it.
@@ -165,7 +172,7 @@ impl Vlans {
         self.overdue[0].clone_from(&self.shared);
     }
 
-    /// Records a frame other than a signal of the peer.
+    /// Records a frame of an end host.
     pub(super) fn record_frame(&mut self, Sighting { vid, origin }: Sighting, there: &VlanReport) {
         if self.suspect().contains(vid) {
             self.received.record(vid, self.laps);

@@ -10,7 +10,7 @@ use crate::site::{self, Bfd, Layout};
 use crate::support::MS;
 use crate::traffic::{self, BROADCAST, FABRIC, SERVER, Sent};
 use crate::world::World;
-use crate::{rebalance, silence};
+use crate::{racks, rebalance, silence};
 
 pub(crate) type Verdict = Result<(), String>;
 
@@ -189,9 +189,6 @@ fn no_vlan_moves_and_condition_is_raised(world: &World, reason: &str) -> Verdict
 
 /// Checks what a site with trunk probes must satisfy beyond a single forwarder and no duplicates.
 fn check_probes(world: &mut World) -> Verdict {
-    if world.plan.class == Class::PortsAndOther {
-        return Ok(());
-    }
     match (world.plan.class, world.plan.faults[0].kind) {
         (Class::ProbedTwo, _) => forwarding_has_returned(world),
         (_, Kind::Apart) => no_vlan_moves_and_condition_is_raised(world, "TRUNK_PROBES_LOST"),
@@ -229,6 +226,7 @@ pub(crate) fn check_run(world: &mut World) -> Verdict {
             forwarding_has_returned(world)?;
         }
     }
+    racks::vlans_leave_in_time(world)?;
     if world.plan.class == Class::SilentUnderlay {
         silence::vlans_move_in_time(world)?;
     }
@@ -250,7 +248,7 @@ pub(crate) fn check_run(world: &mut World) -> Verdict {
         return forwarding_has_returned(world);
     }
     silence::nothing_moves_without_cause(world)?;
-    if world.plan.class != Class::PortsAndOther {
+    if world.plan.class != Class::PortsAndOther && !world.plan.may_blame_the_third() {
         no_working_trunk_is_withdrawn(world)?;
     }
     gaps_count_from_the_fault(world)?;

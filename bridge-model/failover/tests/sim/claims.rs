@@ -10,7 +10,7 @@ use failover::trunks;
 use crate::data_plane::DataPlane;
 use crate::disk::{Disk, Identity, Write};
 use crate::process::{Io, Output, Task};
-use crate::site::VOTERS;
+use crate::site::{self, VOTERS};
 use crate::support::MS;
 
 /// Minimum time between two iterations of the claims thread.
@@ -33,7 +33,8 @@ fn key_of(identity: Identity) -> ClusterKey {
 
 impl ClaimsThread {
     pub(crate) fn new(disk: &Disk) -> Self {
-        let key = disk.identity.filter(|_| disk.name < VOTERS).map(key_of);
+        let has_trunk = failover::trunk_hosts(&disk.site).contains(&site::name(disk.name));
+        let key = disk.identity.filter(|_| disk.name < VOTERS || has_trunk).map(key_of);
         Self {
             key,
             received: Vec::new(),

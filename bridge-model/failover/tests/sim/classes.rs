@@ -70,7 +70,7 @@ const RARE: &[(Class, u64)] = &[
 
 fn check(class: Class) {
     let usual = match class {
-        _ if class.has_probes() => 2,
+        _ if class.has_probes() || class == Class::Rack => 2,
         Class::PortAmidChanges | Class::Storm => 1,
         _ if class.is_about_leases() => 6,
         _ => 3,
@@ -162,6 +162,7 @@ classes! {
     cl8_vlans_go_where_frames_pass: Port,
     cl8_cluster_survives_a_faulty_switch_port_with_other_faults: PortAndOther,
     cl8_missing_vlan_moves_while_others_change: PortAmidChanges,
+    r8_vlans_leave_a_rack_without_its_uplink: Rack,
     r8_storm_control_moves_a_vlan_once_at_most: Storm,
     cluster_survives_an_event_just_after_a_repair: AfterRepair,
     an_anycast_pair_survives_any_two_faults: Anycast,

@@ -3,7 +3,7 @@
 use bridge_model::assignment::Generation;
 
 use crate::cluster::ORIGINAL;
-use crate::faults::{Class, Expectation, Fault, Kind, OF_A_PORT, POWER_OFF, SILENT};
+use crate::faults::{Class, Expectation, Fault, Kind, POWER_OFF, SILENT};
 use crate::gaps::Bound;
 use crate::site::{Arbitration, Layout, VOTERS};
 use crate::world::World;
@@ -54,7 +54,6 @@ impl World {
                 && !self.is_drained(*host)
                 && !self.has(*host, &[Kind::Pause, Kind::Stop])
         };
-        let faulty_ports = gateways().filter(|host| self.has(*host, &OF_A_PORT)).count();
         let assignments = self.clusters[ORIGINAL].state.assignments.as_ref();
         let is_first = assignments.is_some_and(|it| it.generation() == Generation(1));
         first([
@@ -74,10 +73,6 @@ impl World {
             (
                 self.plan.class == Class::SilentAndQuiet && self.plan.layout == Layout::Pair,
                 "on an idle network, nothing shows which of two ports has failed",
-            ),
-            (
-                self.plan.class == Class::PortsAndOther && faulty_ports > 0,
-                "a second faulty port spoils the evidence of the first",
             ),
         ])
     }

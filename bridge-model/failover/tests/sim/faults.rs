@@ -16,7 +16,7 @@ use crate::gaps::Bound;
 use crate::scenarios::Script;
 use crate::site::{Arbitration, Bfd, EXTERNAL, Layout, VOTERS};
 use crate::support::{MS, Random};
-use crate::{lease_faults, rebalance, tree};
+use crate::{lease_faults, racks, rebalance, tree};
 
 /// The time between two changes of [`Kind::Churn`], in milliseconds on the default timers.
 pub(crate) const CHURN: u64 = 700;
@@ -150,6 +150,8 @@ pub(crate) enum Class {
     Links,
     /// A gateway of a pseudowire stops, and the switch ports run bridge assurance or loop guard.
     Guarded,
+    /// The switch of two gateways loses its uplink, for one VLAN or all, with or without trunk probes.
+    Rack,
 }
 
 /// The gateways expected to forward at the end of a run, among those that run, have a trunk and are not drained.
@@ -212,6 +214,7 @@ impl Class {
             Self::Storm | Self::Links => &[Layout::Pair, Layout::Pair, Layout::Trio],
             Self::AfterRepair => &[Layout::Pair, Layout::Pair, Layout::Mlag, Layout::Stp],
             Self::TwoDrains => &[Layout::Trio],
+            Self::Rack => &[Layout::Trio, Layout::Quad],
             Self::Ring | Self::RingThree => &[Layout::Ring],
             Self::Span | Self::SpanThree | Self::Guarded => &[Layout::Span],
             _ if self.has_probes() => &[Layout::Pair, Layout::Pair, Layout::Trio],
@@ -226,7 +229,7 @@ impl Class {
     }
 
     pub(crate) const fn is_about_a_port(self) -> bool {
-        matches!(self, Self::Port | Self::PortAndOther | Self::PortAmidChanges)
+        matches!(self, Self::Port | Self::PortAndOther | Self::PortAmidChanges | Self::Rack)
     }
 
     pub(crate) const fn watches_next_hops(self) -> bool {
@@ -254,6 +257,8 @@ pub(crate) struct Plan {
     pub(crate) bfd: Bfd,
     pub(crate) has_probes: bool,
     pub(crate) tree: Option<tree::Setup>,
+    /// The gateways that share a [rack](crate::racks).
+    pub(crate) rack: Option<[usize; 2]>,
     pub(crate) timers: Failover,
     pub(crate) faults: Vec<Fault>,
     pub(crate) trigger: Option<Trigger>,
@@ -290,6 +295,7 @@ impl Plan {
             bfd: Bfd::All,
             has_probes: class.has_probes(),
             tree: None,
+            rack: None,
             timers,
             faults: Vec::new(),
             trigger: None,
@@ -306,6 +312,7 @@ impl Plan {
             None if matches!(layout, Layout::Ring | Layout::Span) => {
                 tree::write_faults(&mut plan, seed, random);
             }
+            None if class == Class::Rack => racks::write_faults(&mut plan, random),
             None => Script::write(&mut plan, random),
         }
         plan

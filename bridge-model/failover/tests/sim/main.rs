@@ -44,6 +44,8 @@ mod probes;
 #[cfg(test)]
 mod process;
 #[cfg(test)]
+mod racks;
+#[cfg(test)]
 mod rebalance;
 #[cfg(test)]
 mod reuse;

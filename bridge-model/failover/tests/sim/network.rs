@@ -240,11 +240,13 @@ impl World {
     }
 
     pub(crate) fn switch(&mut self, from: usize, frame: Frame) {
-        if !self.switch_takes(from, frame.vlan) || self.ledger.is_looping(frame) {
+        if self.ledger.is_looping(frame) {
             return;
         }
-        let known = self.switch.learn_and_look_up(self.switch_port(from), frame);
-        if from != FABRIC && known.is_none_or(|port| port == FABRIC) {
+        // What stays in a rack is flooded there.
+        let (port, is_taken) = (self.switch_port(from), self.switch_takes(from, frame.vlan));
+        let known = is_taken.then(|| self.switch.learn_and_look_up(port, frame)).flatten();
+        if is_taken && from != FABRIC && known.is_none_or(|port| port == FABRIC) {
             self.ledger.arrive(FABRIC, frame);
         }
         for host in self.receivers(from, frame.vlan, known) {
@@ -264,16 +266,17 @@ impl World {
     /// Returns the hosts to which the switch sends a frame: the `known` port, or all ports if it is unknown.
     fn receivers(&mut self, from: usize, vlan: usize, known: Option<usize>) -> Vec<usize> {
         let is_lag = self.plan.layout == Layout::Mlag;
+        let is_taken = self.switch_takes(from, vlan);
+        let neighbour = self.plan.neighbour(from).filter(|_| self.has_trunk(from));
         let receives = |&host: &usize| {
             let port = self.switch_port(host);
             port != self.switch_port(from)
                 && known.is_none_or(|known| known == port)
                 && self.has_trunk(host)
-                && self.port_delivers(from, host, vlan)
+                && (neighbour == Some(host) || is_taken && self.port_delivers(from, host, vlan))
                 && (!is_lag || self.data_plane(host).is_some_and(|plane| plane.hold.is_none()))
         };
-        let is_taken = self.switch_takes(from, vlan);
-        let hosts: Vec<usize> = (0..HOSTS).filter(|host| is_taken && receives(host)).collect();
+        let hosts: Vec<usize> = (0..HOSTS).filter(receives).collect();
         if is_lag && !hosts.is_empty() { vec![self.random.pick(&hosts)] } else { hosts }
     }
 }

@@ -30,6 +30,8 @@ pub(crate) enum Layout {
     Pair,
     /// Mode `lease`, with three gateways.
     Trio,
+    /// Like `Trio`, with a fourth gateway in place of the host that has only VMs.
+    Quad,
     /// Like `Pair`, in mode `mlag`.
     Mlag,
     /// Like `Pair`, in mode `stp-transparent`.
@@ -78,20 +80,25 @@ impl Layout {
 
     pub(crate) const fn role(self, host: usize) -> MemberRole {
         match (host, self) {
-            (0 | 1, _) | (2, Self::Trio) => MemberRole::Gateway,
+            (0 | 1, _) | (2, Self::Trio) | (_, Self::Quad) => MemberRole::Gateway,
             (2, _) => MemberRole::Witness,
             _ => MemberRole::Host,
         }
     }
 
+    /// Whether a host sends heartbeats and reports.
+    pub(crate) const fn may_vote(self, host: usize) -> bool {
+        host < VOTERS || matches!(self, Self::Quad)
+    }
+
     pub(crate) fn trunk(self, host: usize) -> Name {
-        if self == Self::Mlag { "t" } else { ["t0", "t1", "t2"][host] }.parse().unwrap()
+        if self == Self::Mlag { "t" } else { ["t0", "t1", "t2", "t3"][host] }.parse().unwrap()
     }
 
     /// The gateway bridge's mode, with the keys that go with it.
     const fn mode(self) -> &'static str {
         match self {
-            Self::Pair | Self::Trio | Self::Single => "lease",
+            Self::Pair | Self::Trio | Self::Quad | Self::Single => "lease",
             Self::Mlag => "mlag",
             Self::Stp => "stp-transparent",
             Self::Ring => "stp-transparent, transit: true",
@@ -105,6 +112,7 @@ impl Layout {
             Self::Single => 0..1,
             Self::Pair | Self::Mlag | Self::Stp | Self::Ring | Self::Span => 0..2,
             Self::Trio => 0..3,
+            Self::Quad => 0..4,
         }
     }
 

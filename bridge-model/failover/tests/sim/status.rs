@@ -14,7 +14,7 @@ use crate::checks::Verdict;
 use crate::cluster::ORIGINAL;
 use crate::data_plane::DataPlane;
 use crate::faults::{Class, Kind};
-use crate::site::{self, Arbitration, HOSTS, Layout, VOTERS};
+use crate::site::{self, Arbitration, HOSTS, Layout};
 use crate::support::MS;
 use crate::world::{SimEvent, World};
 
@@ -118,7 +118,7 @@ impl World {
         let report =
             self.data_plane(host).map(|plane| plane.member_report(own)).unwrap_or_default();
         for to in 0..HOSTS {
-            if to == host || host < VOTERS && self.connects(host, to) {
+            if to == host || self.plan.layout.may_vote(host) && self.connects(host, to) {
                 let now = self.hosts[to].clock.read(self.now);
                 let reports = &mut self.hosts[to].process.as_mut().unwrap().status.reports;
                 reports.insert(name.clone(), (now, report.clone()));

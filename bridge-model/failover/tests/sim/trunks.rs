@@ -124,9 +124,8 @@ impl DataPlane {
         counts.active.insert(vid);
         if self.watch.machine.prober().is_in_doubt(&counts.trunk) {
             let origin = match (frame.source, frame.destination) {
-                _ if self.has_transit() || io.own < self.workers.forwards_until(frame.vlan) => {
-                    Origin::Unknown
-                }
+                _ if self.has_transit() => Origin::Unknown,
+                _ if io.own < self.workers.forwards_until(frame.vlan) => Origin::Physical,
                 (SERVER, BROADCAST) => Origin::PhysicalFlood,
                 (source, _) if traffic::location(source) != FABRIC => Origin::Overlay,
                 _ => Origin::Unknown,

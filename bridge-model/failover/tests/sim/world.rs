@@ -277,7 +277,8 @@ impl World {
         let log = self.replicate(host);
         let members: Vec<usize> =
             (0..HOSTS).filter(|one| *one != host && self.connects(host, *one)).collect();
-        let voters = members.iter().filter(|member| **member < VOTERS && host >= VOTERS);
+        let is_told = !self.plan.layout.may_vote(host);
+        let voters = members.iter().filter(|member| **member < VOTERS && is_told);
         let overviews =
             voters.filter_map(|voter| Some(&self.hosts[*voter].process.as_ref()?.overview));
         let gossip =

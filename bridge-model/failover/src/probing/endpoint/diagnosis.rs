@@ -21,13 +21,19 @@ impl Endpoint {
         }
         found.missing = self.withdrawn_vids().intersection(vids);
         let rest = vids.difference(&found.missing);
-        found.passing = self.on_any_path(Path::passing).intersection(&rest);
-        let doubtful = self.on_any_path(|path| match self.path_problem(path) {
-            Some(Problem::VlansLost { vids, .. }) => vids,
-            Some(_) => path.peer.shared.clone(),
-            None if self.unrefuted.is_some() => path.peer.shared.clone(),
-            None => VlanSet::default(),
-        });
+        let (mut doubtful, mut cut) = (VlanSet::default(), VlanSet::default());
+        for path in &self.paths {
+            let lost = match self.path_problem(path) {
+                Some(Problem::VlansLost { vids, .. }) => vids,
+                Some(_) => path.peer.shared.clone(),
+                None if self.unrefuted.is_some() => path.peer.shared.clone(),
+                None => continue,
+            };
+            // Where two peers are lost, those that are left may be behind the same cut as this endpoint.
+            cut.add(&doubtful.intersection(&lost));
+            doubtful.add(&lost);
+        }
+        found.passing = self.on_any_path(Path::passing).intersection(&rest).difference(&cut);
         found.doubtful = doubtful.intersection(&rest).difference(&found.passing);
         found
     }
