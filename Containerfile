@@ -3,7 +3,7 @@ ARG SUITE=bookworm
 # Not the slim variant, which would drop the manual and the licences.
 ARG BASE=docker.io/library/debian:${SUITE}
 # The stage that has the packages: `compiled`, or `prebuilt` for those in target/debian.
-ARG PACKAGES=compiled
+ARG PACKAGES
 
 FROM docker.io/library/rust:1.95.0-${SUITE} AS compiled
 COPY . /source
@@ -12,7 +12,8 @@ RUN /source/scripts/package --output /packages && rm -rf /source/target
 FROM scratch AS prebuilt
 COPY target/debian/*.deb /packages/
 
-FROM ${PACKAGES} AS packages
+# The default is here because Podman 4.3 ignores that of an ARG when it picks the stages to build.
+FROM ${PACKAGES:-compiled} AS packages
 
 FROM ${BASE}
 # The demo needs ping and Python, and an EVPN gateway needs FRR. The witness's user has a fixed ID, so that a later
