@@ -24,3 +24,4 @@ pub mod switchover;
 pub mod text;
 pub mod topology;
 pub mod types;
+pub mod vtep_setup;

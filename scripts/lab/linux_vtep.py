@@ -22,7 +22,8 @@ class LinuxVtep:
         self.run_script()
 
     def run_script(self) -> None:
-        """The new VXLAN devices have learned nothing."""
+        """As after a boot, the VXLAN devices are new and have learned nothing."""
+        self.shell("""ip -brief link show type vxlan | awk '{ print "link delete " $1 }' | ip -batch -""")
         self.shell(self._script)
 
     def shell(self, commands: str) -> None:

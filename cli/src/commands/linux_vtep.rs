@@ -1,32 +1,34 @@
-//! `sluice fabric linux`: generates the commands that make a Linux host the VTEP of a tunnel.
+//! `sluice fabric linux`: generates the script that makes a Linux host the VTEP of a tunnel.
+//!
+//! The script is the site as data, `plan.awk`, which compares that with the host, and `apply.sh`, which runs the plan.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
 use std::io::Write;
-use std::net::IpAddr;
+use std::time::Duration;
 
 use bridge_model::text::{Quoted, abridge};
-use bridge_model::topology::{
-    Bridge, IpFamily, SendsTo, Topology, Tunnel, TunnelKind, TunnelZone, UdpChecksum,
-};
+use bridge_model::topology::{IpFamily, Topology, Tunnel};
+use bridge_model::types::Name;
+use bridge_model::vtep_setup::{Device, segments};
+use futures_util::future::join_all;
+use proto::v1::ListUnderlayRequest;
 
 use super::get::whole_site;
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::{Output, Report};
+use crate::output::{Output, Report, print_note};
 
-/// The part of the script that is the same for every site. `vtep VNI GROUP PEER...` sets one bridge up.
-const FUNCTION: &str = r#"vtep() {
-  vni=$1 group=$2
-  shift 2
-  ip link show "br$vni" >/dev/null 2>&1 || ip link add "br$vni" type bridge
-  ! ip link show "vx$vni" >/dev/null 2>&1 || ip link delete "vx$vni"
-  ip link add "vx$vni" master "br$vni" type vxlan id "$vni" $options ${group:+group $group dev ${UNDERLAY:?name the underlay device}}
-  for peer; do bridge fdb append 00:00:00:00:00:00 dev "vx$vni" dst "$peer"; done
-  ip link set "vx$vni" up
-  ip link set "br$vni" up
-}
-"#;
+const PLAN: &str = include_str!("linux_vtep/plan.awk");
+const APPLY: &str = include_str!("linux_vtep/apply.sh");
+
+/// The least MTU of a VXLAN device. A bridge drops longer frames in silence, while a tunnel fragments or reports them.
+const ETHERNET_MTU: u32 = 1500;
+/// How many hosts are asked for their MTU.
+const HOSTS_ASKED: usize = 8;
+/// How long a host that is down delays the script.
+const PATIENCE: Duration = Duration::from_secs(5);
 
 pub(super) async fn run<W: Write>(
     client: &Client,
@@ -44,74 +46,83 @@ pub(super) async fn run<W: Write>(
             message: format!("no tunnel is named {}\n  {hint}{known}", Quoted(name)),
         }
     })?;
-    let text = script(&site, tunnel)?;
+    let device = Device::of(&site, tunnel).ok_or_else(|| {
+        Failure::Site(format!(
+            "tunnels/{name} uses GRE, with which Linux cannot flood to several peers\n  give its zone `kind: vxlan`"
+        ))
+    })?;
+    let text = script(&site, tunnel, device, mtu(client, &site, tunnel).await);
     let value = serde_json::json!({ "script": text });
     out.report(&Report { value: &value, names: vec![format!("tunnels/{name}")], text })?;
     Ok(Exit::Ok)
 }
 
-fn script(site: &Topology, tunnel: &Tunnel) -> Result<String, Failure> {
-    let Tunnel { name, remote, .. } = tunnel;
-    let zone = site.tunnel_zones.get(&tunnel.zone).filter(|zone| zone.kind == TunnelKind::Vxlan);
-    let zone = zone.ok_or_else(|| {
-        Failure::Site(format!(
-            "tunnels/{name} uses GRE, with which Linux cannot flood to several peers\n  give its zone `kind: vxlan`"
-        ))
-    })?;
-    let mut options = format!("local {remote} dstport {} ttl {}", zone.udp_port, zone.ttl);
-    if remote.is_ipv6() && zone.udp_checksum == UdpChecksum::Zero {
-        options += " udp6zerocsumtx udp6zerocsumrx";
-    }
-    let others: Vec<_> =
-        site.tunnels.values().filter(|it| it.zone == zone.name && it.name != *name).collect();
-    let grouped: BTreeSet<_> = site.flooded_by_group(tunnel).map(|bridge| &bridge.name).collect();
-    let mut bridges: Vec<&Bridge> = site.bridges_of_tunnel(tunnel).collect();
-    bridges.sort_by_key(|bridge| bridge.vni);
-    let index = site.index();
-    let lines = bridges.into_iter().filter_map(|bridge| {
-        let group = bridge.flood_group.filter(|_| grouped.contains(&bridge.name));
-        let carriers: BTreeSet<_> = index.tunnels_of_bridge(&bridge.name).collect();
-        // Gateways do not relay between VTEPs, so each floods to the others itself.
-        let vteps = others.iter().filter(|it| carriers.contains(&it.name));
-        let vteps =
-            vteps.filter(|it| group.is_none() || it.ingress_replication).map(|it| it.remote);
-        let hosts = if group.is_none() {
-            host_addresses(site, zone, tunnel, bridge)
-        } else {
-            BTreeSet::new()
-        };
-        let peers = hosts.into_iter().chain(vteps).filter(|it| it.is_ipv4() == remote.is_ipv4());
-        let words = [group.map_or_else(|| "''".to_owned(), |it| it.to_string())].into_iter();
-        let words: Vec<_> = words.chain(peers.map(|peer| peer.to_string())).collect();
-        Some(format!("vtep {} {}  # {}\n", bridge.vni?, words.join(" "), bridge.name))
-    });
-    let head = format!(
-        "#!/bin/sh\n# Makes the host {remote} the VTEP tunnels/{name}. Attach guests to the bridge brVNI.\n\
-         # Run it again after a change of the site: it keeps the bridges, and replaces their VXLAN devices.\n\
-         set -e\noptions='{options}'\n{FUNCTION}"
-    );
-    Ok(lines.fold(head, |text, line| text + &line))
+/// The largest packet that a host of the tunnel's zone can carry. It follows from the node files, so the hosts are asked.
+async fn mtu(client: &Client, site: &Topology, tunnel: &Tunnel) -> u32 {
+    let mut hosts: Vec<&Name> = zone_hosts(site, tunnel).collect();
+    let links = || site.trunks.values().flat_map(|trunk| site.links_of_trunk(trunk));
+    hosts.sort_by_cached_key(|host| !links().any(|link| link.host == **host));
+    hosts.truncate(HOSTS_ASKED);
+    let client = &client.with_timeout(client.timeout().min(PATIENCE));
+    let answers = join_all(hosts.iter().map(|name| async move {
+        let host = client.for_host(name.as_str()).ok()?;
+        let mut state = host.state();
+        let answer = host.call("read the underlay", state.list_underlay(ListUnderlayRequest {}));
+        answer.await.ok()?.links.iter().map(|link| link.mtu).max()
+    }));
+    let Some(widest) = answers.await.into_iter().flatten().max() else {
+        print_note(&format!(
+            "note: no host of tunnelZones/{} tells its MTU, so the script has {ETHERNET_MTU}; see `sluice underlay --all-hosts`",
+            tunnel.zone
+        ));
+        return ETHERNET_MTU;
+    };
+    widest.saturating_sub(if tunnel.remote.is_ipv4() { 50 } else { 70 }).max(ETHERNET_MTU)
 }
 
-/// The addresses of the zone's hosts that have a port in the bridge, or a trunk for one of its VLANs.
-fn host_addresses(
-    site: &Topology,
-    zone: &TunnelZone,
-    tunnel: &Tunnel,
-    bridge: &Bridge,
-) -> BTreeSet<IpAddr> {
-    let index = site.index();
-    let gateways = index.links_of_bridge(&bridge.name).map(|link| &link.gateway_bridge);
-    let trunks =
-        gateways.flat_map(|it| index.trunks_of_gateway(it)).filter_map(|it| site.trunks.get(it));
-    let hosts = trunks.flat_map(|trunk| site.links_of_trunk(trunk)).map(|link| &link.host);
-    let hosts =
-        hosts.chain(index.port_hosts(&bridge.name)).filter(|host| zone.hosts.contains(host));
-    let addresses = hosts.filter_map(|host| site.hosts.get(host)).filter_map(|host| {
-        let anycast = host.anycast_vtep.filter(|_| tunnel.sends_to == SendsTo::Anycast);
-        anycast.or(host.vtep.get(IpFamily::of(&tunnel.remote)))
-    });
-    addresses.collect()
+fn zone_hosts<'a>(site: &'a Topology, tunnel: &Tunnel) -> impl Iterator<Item = &'a Name> + use<'a> {
+    site.tunnel_zones.get(&tunnel.zone).into_iter().flat_map(|zone| &zone.hosts)
+}
+
+fn script(site: &Topology, tunnel: &Tunnel, device: Device, mtu: u32) -> String {
+    let Tunnel { name, remote, .. } = tunnel;
+    let data = data(site, tunnel, device, mtu);
+    // Nothing runs before the last line, so a copy that was cut short does no harm.
+    format!(
+        "#!/bin/sh\n# Makes the host {remote} the VTEP tunnels/{name}. Attach guests to the bridge brVNI.\n\
+         # Run it as root, at every boot and after a change of the site. It changes only what differs.\n\
+         # UNDERLAY=DEVICE names the device that joins flood groups. ADOPT='VNI...' hands it devices that it did not make.\n\n\
+         site() {{\n    cat <<'END_OF_SITE'\n{data}END_OF_SITE\n}}\n\n\
+         planner() {{\n    cat <<'END_OF_PLANNER'\n{PLAN}END_OF_PLANNER\n}}\n\n{APPLY}\nmain\n"
+    )
+}
+
+/// The input of `plan.awk`. VNIs that flood to the same peers share a numbered list.
+fn data(site: &Topology, tunnel: &Tunnel, device: Device, mtu: u32) -> String {
+    // The script deletes only devices of this owner. The address tells apart two sites that use the same names.
+    let hosts = zone_hosts(site, tunnel).filter_map(|host| site.hosts.get(host));
+    let first = hosts.filter_map(|host| host.vtep.get(IpFamily::of(&device.local))).min();
+    let owner = format!("sluice tunnels/{} {}", tunnel.name, first.unwrap_or(device.local));
+    let Device { local, udp_port, ttl, has_zero_checksum } = device;
+    let checksum = if has_zero_checksum { " udp6zerocsumtx udp6zerocsumrx" } else { "" };
+    let mut text = format!(
+        "owner {owner}\noptions local {local} dstport {udp_port} ttl {ttl}{checksum}\nmtu {mtu}\n"
+    );
+    let mut lists = BTreeMap::new();
+    for (bridge, segment) in segments(site, tunnel) {
+        let next = lists.len() + 1;
+        let list = *lists.entry(segment.peers).or_insert_with_key(|peers| {
+            _ = write!(text, "peers {next}");
+            for peer in peers.iter().filter(|peer| **peer != local) {
+                _ = write!(text, " {peer}");
+            }
+            text.push('\n');
+            next
+        });
+        let group = segment.group.map(|group| format!(" group {group}")).unwrap_or_default();
+        _ = writeln!(text, "vni {} peers {list}{group}  #{bridge}", segment.vni);
+    }
+    text
 }
 
 #[cfg(test)]
@@ -130,21 +141,33 @@ tunnels:
 
     fn lines(site: &str) -> Vec<String> {
         let site = bridge_model::site::parse_objects("test", site).unwrap();
-        let script = script(&site, &site.tunnels["hv-1"]).unwrap();
-        script.lines().filter(|line| line.starts_with("vtep ")).map(str::to_owned).collect()
+        let tunnel = &site.tunnels["hv-1"];
+        let data = data(&site, tunnel, Device::of(&site, tunnel).unwrap(), 1500);
+        data.lines().skip(3).map(str::to_owned).collect()
     }
 
     #[test]
     fn vtep_floods_to_the_gateways_and_to_the_other_vteps_of_each_bridge() {
-        let second = "vtep 5020 '' 192.0.2.1 192.0.2.2 192.0.2.12  # vlan20";
-        assert_eq!(lines(SITE), ["vtep 5010 '' 192.0.2.1 192.0.2.2  # vlan10", second]);
+        let expected = [
+            "peers 1 192.0.2.1 192.0.2.2",
+            "vni 5010 peers 1  #vlan10",
+            "peers 2 192.0.2.1 192.0.2.2 192.0.2.12",
+            "vni 5020 peers 2  #vlan20",
+        ];
+        assert_eq!(lines(SITE), expected);
+    }
+
+    #[test]
+    fn vnis_with_the_same_peers_share_a_list() {
+        let lines = lines(&SITE.replace("bridges: [vlan20]", "vnis: all"));
+        assert_eq!(lines[1..], ["vni 5010 peers 1  #vlan10", "vni 5020 peers 1  #vlan20"]);
     }
 
     #[test]
     fn anycast_address_or_flood_group_replaces_the_gateways() {
         let anycast = SITE.replace("vnis: all", "vnis: all, sendsTo: anycast");
-        assert_eq!(lines(&anycast)[0], "vtep 5010 '' 192.0.2.9  # vlan10");
+        assert_eq!(lines(&anycast)[0], "peers 1 192.0.2.9");
         let grouped = SITE.replace("vni: 5020", "vni: 5020, floodGroup: 239.1.1.1");
-        assert_eq!(lines(&grouped)[1], "vtep 5020 239.1.1.1  # vlan20");
+        assert_eq!(lines(&grouped)[2..], ["peers 2", "vni 5020 peers 2 group 239.1.1.1  #vlan20"]);
     }
 }

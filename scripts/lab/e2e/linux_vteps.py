@@ -10,6 +10,7 @@ from ..gateway import Gateway
 from ..netns import PATIENCE, Lab, wait_until
 from ..report import Report
 from ..wire import BROADCAST, Tag, ethernet
+from .linux_vteps_script import check_script
 
 _VTEPS = {"hv-1": "192.0.2.11", "hv-2": "192.0.2.12"}
 _VID, _OTHER_VID = 300, 301
@@ -39,7 +40,7 @@ class Scene:
 
     def __init__(self, report: Report, lab: Lab) -> None:
         self.report, self.lab = report, lab
-        self.spaces = {name: lab.quiet_namespace(name) for name in ("gw", "switch", "ends", *_VTEPS)}
+        self.spaces = {name: lab.namespace(name, quiet=name not in _VTEPS) for name in ("gw", "switch", "ends", *_VTEPS)}
         self.shell("switch", "for name in lan fabric; do ip link add $name up type bridge mcast_snooping 0; done")
         self.cable("gw", "eth1", "lan")
         self.cable("ends", "server", "lan")
@@ -123,3 +124,4 @@ def run(report: Report) -> None:
         scene.slips()
         scene.second_site()
         report.eventually("every frame is accounted for", scene.gateway.accounting, is_balanced)
+        check_script(scene)

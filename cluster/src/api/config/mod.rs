@@ -11,6 +11,7 @@ mod service;
 mod size_limit;
 mod traffic;
 mod undo;
+mod vtep_scripts;
 mod watch;
 
 use std::sync::Arc;
