@@ -12,7 +12,7 @@ const BRIDGE_MODEL: Layers = &[
     &["catalog", "key", "lacp", "suppression", "switchover"],
     // One layer, because each field of an object is declared together with its key in the site file.
     &["site", "topology"],
-    &["assignment", "election"],
+    &["assignment", "election", "vtep_setup"],
     &["replicated"],
     &["reuse"],
     &["compile"],
