@@ -69,10 +69,10 @@ def _silence_uplink(site: Site) -> Fault:
 
 
 def _add_gateway(site: Site) -> Fault:
-    site.vtep.shell(f"ip link set {TRUNK} master br{VTEP_VNI}")
+    site.vtep.shell(f"ip link set {TRUNK} up master br{VTEP_VNI}")
     return Fault(f"{VTEP} bridges its spare cable {TRUNK} into VLAN {VTEP_VID}, like an old gateway that was left on.",
                  f"`sluice status --all-hosts` reports LOOP_CUT, and names {VTEP}.",
-                 lambda: site.vtep.shell(f"ip link set {TRUNK} nomaster"))
+                 lambda: site.vtep.shell(f"ip link set {TRUNK} down nomaster"))
 
 
 def _mistype_vni(site: Site) -> Fault:

@@ -96,6 +96,7 @@ class Site:
         self.cables[VTEP] = {UPLINK: VethCable(self.fabric.space, VTEP)}
         # A spare cable, for the fault `second-gateway`.
         self._switch.add_port(VTEP, Access(VTEP_VID), leg.namespace, TRUNK)
+        run("ip", "-n", leg.namespace, "link", "set", TRUNK, "down")
         return LinuxVtep(self.lab, leg)
 
     def _add_server(self, vid: int) -> Station:
