@@ -30,7 +30,7 @@ def run(report: Report) -> None:
         report.check("the port becomes ACTIVE", _becomes(cloud, port, "ACTIVE"), neutron.find("port", "metal"))
         ((vid, bridge),) = cloud.links().items()
         report.check(f"Neutron has chosen VLAN {vid} for the network", 200 <= vid <= 299 and bridge == network["id"], bridge)
-        server = cloud.server(vid, port["mac_address"])
+        server = cloud.server(vid, port["mac_address"], quiet=True)
         server.configure(port["fixed_ips"][0]["ip_address"], network["mtu"])
         report.check("the server reaches a guest of its security group", server.reaches(guest.address))
         _quiet(report, cloud, network["id"], server, guest)

@@ -32,9 +32,9 @@ def block(language: str, words: str = "") -> str:
 class Machine:
     """A guest or a server: the kernel's stack on `eth0`, whose cable ends at `far_end`."""
 
-    def __init__(self, cloud: "Cloud", name: str, far_end: str, mac: str | None = None) -> None:
+    def __init__(self, cloud: "Cloud", name: str, far_end: str, mac: str | None = None, *, quiet: bool = False) -> None:
         self._lab = cloud.lab
-        self.space = cloud.lab.namespace(name)
+        self.space = cloud.lab.namespace(name, quiet=quiet)
         cloud.lab.veth((self.space, "eth0"), (far_end, name))
         if mac:
             self.ip("link", "set", "eth0", "address", mac)
@@ -114,12 +114,12 @@ class Cloud(OvnPair):
         self.chassis[hypervisor].plug(port["id"], port["name"])
         return guest
 
-    def server(self, vid: int, mac: str | None = None) -> Machine:
+    def server(self, vid: int, mac: str | None = None, *, quiet: bool = False) -> Machine:
         """A server on an access port of a switch. Open vSwitch tags its frames, since not every kernel can."""
         space = self.lab.quiet_namespace("switch")
         self.lab.veth((space, "uplink"), (self.segment, "switch"))
         run("ip", "-n", self.segment, "link", "set", "switch", "master", "lan")
-        server = Machine(self, "metal", space, mac)
+        server = Machine(self, "metal", space, mac, quiet=quiet)
         OpenVswitch(self.lab, self.fabric.place("switch", 99, space, "uplink")).vsctl("add-port", "phy", "metal", f"tag={vid}")
         return server
 
