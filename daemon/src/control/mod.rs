@@ -60,6 +60,7 @@ use self::site_file::SiteFileDriver;
 pub use self::site_file::{EditCheck, SiteSource};
 use crate::drivers::dpdk_log::DpdkLog;
 use crate::drivers::failover::LeaseKeeper;
+use crate::drivers::kernel_taps::mtu::TapMtus;
 use crate::drivers::protocols::{ProtocolHandle, Report};
 use crate::drivers::site_store::{Fingerprint, SiteStore};
 use crate::drivers::trunk_watch::{Punted, Rings, StandIn, TrunkDriver, TrunkWatch};
@@ -130,6 +131,7 @@ struct Control {
     trunks: Arc<Mutex<TrunkWatch>>,
     protocol: ProtocolHandle,
     housekeeping: Housekeeping,
+    tap_mtus: TapMtus,
     failover: FailoverDriver,
 }
 
@@ -166,6 +168,7 @@ pub fn spawn(parts: Parts) -> std::io::Result<(ControlHandle, JoinHandle<Vec<Sto
         trunks,
         protocol: parts.protocol,
         housekeeping: Housekeeping::new(shared(), parts.dpdk_log),
+        tap_mtus: TapMtus::default(),
         failover,
     };
     let thread = std::thread::Builder::new().name("sluice-control".to_owned());
@@ -295,6 +298,9 @@ impl Control {
         self.follow_announcements();
         self.site_file.set_workers_awaited(self.is_awaited());
         self.follow_interfaces(now);
+        if self.tap_mtus.follow(&self.shared, &mut self.view) {
+            self.republish(&[]);
+        }
         self.lldp.tick(now, &self.shared, &self.protocol);
         self.housekeeping.tick(now, &self.site_file);
     }

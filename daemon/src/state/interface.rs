@@ -1,14 +1,16 @@
 //! The control plane's view of one interface and its device.
 
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
 
 use bridge_model::compile::Link;
 use bridge_model::types::{MacAddr, Name};
 use parking_lot::Mutex;
 use pmd_config::bring_up::RunningDevice;
 use pmd_config::node::{self, Kind, ObjectName};
-use rte_rs::{Device, DeviceError, ExtendedStatistic, LinkState, NicReport, Statistics};
+use rte_rs::{
+    Device, DeviceError, Errno, ExtendedStatistic, KernelLink, LinkState, NicReport, Statistics,
+};
 
 /// An interface of this host. It is replaced by a new value whenever its device is opened or lost.
 #[derive(Debug)]
@@ -17,7 +19,7 @@ pub struct Interface {
     pub name: Name,
     /// The interface's kind in the node file.
     pub kind: &'static str,
-    /// The largest layer 3 packet, in bytes.
+    /// The largest layer 3 packet, in bytes, as the node file has it. See [`Self::current_mtu`].
     pub mtu: u16,
     /// The interface's full configuration.
     pub config: node::Interface,
@@ -31,6 +33,7 @@ pub struct Interface {
     pub baseline: Mutex<Option<super::cleared::DriverBaseline>>,
     /// The MAC address.
     mac: AtomicU64,
+    current_mtu: AtomicU16,
     hardware: Hardware,
     /// A NIC's link state as last seen by its polling thread. If `None`, the control thread queries the device.
     reported: Mutex<Option<LinkState>>,
@@ -130,6 +133,7 @@ impl Interface {
             name: site_name(&config.name),
             kind: config.kind.as_str(),
             mtu: config.mtu,
+            current_mtu: AtomicU16::new(config.mtu),
             baseline: Mutex::default(),
             config,
             driver: String::new(),
@@ -187,6 +191,23 @@ impl Interface {
         device.set_mac(mac.octets())?;
         self.mac.store(mac.to_u64(), Ordering::Relaxed);
         Ok(true)
+    }
+
+    /// The MTU in force, which for a tap may be that of its underlay link.
+    pub fn current_mtu(&self) -> u16 {
+        self.current_mtu.load(Ordering::Relaxed)
+    }
+
+    /// Changes the MTU of an open tap. Buffers are made for the largest MTU of all interfaces, so any link's fits.
+    ///
+    /// # Errors
+    /// The kernel refuses.
+    pub fn set_current_mtu(&self, mtu: u16) -> Result<(), Errno> {
+        if let Some(index) = self.kernel_index().filter(|_| self.current_mtu() != mtu) {
+            KernelLink::open(index)?.set_mtu(mtu)?;
+            self.current_mtu.store(mtu, Ordering::Relaxed);
+        }
+        Ok(())
     }
 
     /// Whether the link was up at the last poll.

@@ -87,7 +87,7 @@ fn test_node(
         // The MTU sizes the buffers. XDP has no jumbo frames.
         let mtu = if matches!(kind, Kind::AfXdp { .. }) { STANDARD_MTU } else { JUMBO_MTU };
         let name = name.parse().unwrap_or_else(|_| interface.name.clone());
-        *interface = Interface { name, mtu, kind, nic };
+        *interface = Interface { name, mtu, takes_link_mtu: false, kind, nic };
     }
     if test.interfaces[0].kind == test.interfaces[1].kind {
         Err(TestError::SamePort)

@@ -163,8 +163,8 @@ impl DeviceSpec {
         Ok(Self { backing: Backing::Opened(Family::Xdp(mode)), ..Self::af_packet(interface)? })
     }
 
-    /// A tap interface, created and removed with the device. The MTU is at most 1500: the driver accepts no longer
-    /// frame, and one such frame blocks those behind it.
+    /// A tap interface, created and removed with the device. It carries any frame that fits a buffer, so the
+    /// kernel interface's MTU may change while the device runs.
     pub fn tap(name: &str, interface: &str, mac: MacSource) -> Result<Self, InvalidSpec> {
         let interface = validate_arg("interface", interface, INTERFACE_NAME_MAX)?;
         let arguments = match mac {

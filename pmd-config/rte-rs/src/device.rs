@@ -295,6 +295,10 @@ impl RunningDevice {
         self.core.nic().is_some() || self.core.spec().is_any_vdev()
     }
 
+    pub(crate) fn tap(&self) -> Option<&crate::tap::Writer> {
+        self.core.tap()
+    }
+
     pub(crate) const fn max_frame_len(&self) -> u32 {
         self.max_frame_len
     }
@@ -399,6 +403,7 @@ impl Ethdev {
         let mut counted = Statistics::from(&raw);
         counted.missed_frames += self.core.tap_drops();
         counted.receive_errors += other_errors;
+        self.core.tap().inspect(|tap| tap.count(&mut counted));
         Ok(counted)
     }
 
@@ -429,7 +434,9 @@ impl Ethdev {
             .iter()
             .filter_map(|stat| {
                 let name = names.get(usize::try_from(stat.id).ok()?)?;
-                Some(ExtendedStatistic { name: text(name), value: stat.value })
+                let mut counted = ExtendedStatistic { name: text(name), value: stat.value };
+                self.core.tap().inspect(|tap| tap.count_extended(&mut counted));
+                Some(counted)
             })
             .collect())
     }

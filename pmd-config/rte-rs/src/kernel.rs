@@ -69,7 +69,7 @@ impl KernelInterface {
     }
 
     /// Returns an `ifreq` with the interface's current name.
-    fn request(&self) -> Result<libc::ifreq, Errno> {
+    pub(crate) fn request(&self) -> Result<libc::ifreq, Errno> {
         let mut request = empty_request();
         request.ifr_ifru.ifru_ifindex = self.index;
         self.ioctl(libc::SIOCGIFNAME, &mut request)?;
@@ -271,6 +271,11 @@ impl KernelLink {
             if is_set { flags | bit } else { flags & !bit }
         };
         self.0.set_flags(|flags| bits.into_iter().fold(flags, with)).and(mtu).and(mac)
+    }
+
+    /// Sets the interface's MTU.
+    pub fn set_mtu(&self, mtu: u16) -> Result<(), Errno> {
+        self.0.set_mtu(mtu.into())
     }
 
     /// Returns whether the interface strips 802.1Q tags and 802.1ad tags from received frames, in that order.

@@ -46,6 +46,7 @@ mod resident;
 mod ring_index;
 mod shared;
 mod stats;
+mod tap;
 #[cfg(test)]
 mod testing;
 mod vhost;

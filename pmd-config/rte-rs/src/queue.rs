@@ -49,6 +49,7 @@ enum Transmit {
     Vhost(vhost::Sender),
     Packet(packet::Sender),
     Xdp(Box<packet::xdp::Sender>),
+    Tap(Arc<RunningDevice>),
 }
 
 /// Exclusive handle to one queue of an ethdev.
@@ -288,6 +289,9 @@ impl TxQueue {
         index: u16,
         express: Option<u16>,
     ) -> Self {
+        if running.tap().is_some() {
+            return Self(Transmit::Tap(Arc::clone(running)));
+        }
         let express =
             express.map(|index| Box::new(Self(Transmit::Ethdev(RawQueue::new(running, index)))));
         Self(Transmit::Ethdev(RawQueue { express, ..RawQueue::new(running, index) }))
@@ -315,7 +319,7 @@ impl TxQueue {
             Transmit::Ethdev(queue) => queue.index,
             Transmit::Memif(queue) => queue.index,
             Transmit::Xdp(sender) => sender.index,
-            Transmit::Vhost(_) | Transmit::Packet(_) => 0,
+            Transmit::Vhost(_) | Transmit::Packet(_) | Transmit::Tap(_) => 0,
         }
     }
 
@@ -346,6 +350,7 @@ impl TxQueue {
             Transmit::Vhost(sender) => sender.max_frame_len(),
             Transmit::Packet(sender) => sender.max_frame_len(),
             Transmit::Xdp(sender) => sender.max_frame_len(),
+            Transmit::Tap(running) => running.max_frame_len(),
         }
     }
 
@@ -404,6 +409,8 @@ impl TxQueue {
             Transmit::Packet(sender) => unsafe { sender.transmit(raw) },
             // SAFETY: `burst` owned the buffers exclusively, and `drain_raw` has released them.
             Transmit::Xdp(sender) => unsafe { sender.transmit(raw) },
+            // SAFETY: `burst` owned the buffers exclusively, and `drain_raw` has released them.
+            Transmit::Tap(running) => running.tap().map_or(0, |tap| unsafe { tap.transmit(raw) }),
         };
         // SAFETY: the driver owns and frees the first `sent` buffers; we still own the others.
         unsafe { extend_from_raw(burst, raw.get(sent..).unwrap_or_default()) };

@@ -21,6 +21,8 @@ pub struct Interface {
     pub name: ObjectName,
     /// The largest layer-3 packet in bytes; 1500 by default.
     pub mtu: u16,
+    /// Whether this is a tap without the key `mtu`, which takes the MTU of the underlay link that it serves.
+    pub takes_link_mtu: bool,
     /// The device kind and its parameters.
     pub kind: Kind,
     /// The settings of a NIC or a `vdev`; defaults for every other kind.
@@ -295,8 +297,6 @@ const MAX_MTU: u32 = 9600;
 /// The smallest MTU that carries IPv4 (RFC 791).
 const MIN_MTU: u32 = 68;
 const DEFAULT_MTU: u16 = 1500;
-/// The largest MTU of a tap. DPDK's tap driver blocks on longer frames.
-const MAX_TAP_MTU: u16 = 1500;
 /// The largest MTU of an `af_xdp` interface. An XDP frame must fit into one page, of which kernel drivers leave about
 /// three quarters for data.
 const MAX_XDP_MTU: u16 = 3000;
@@ -348,19 +348,15 @@ pub(super) fn read(
         _ => NicSettings::default(),
     };
     fields.reject_unknown_keys();
-    let limit = match read {
-        Some(Kind::Tap { .. }) => Some((MAX_TAP_MTU, "a tap", "\"af_packet\" on a veth")),
-        Some(Kind::AfXdp { .. }) => Some((MAX_XDP_MTU, "af_xdp", "\"pci\" or \"af_packet\"")),
-        _ => None,
-    };
-    if let (Some((most, what, other)), Some(asked)) = (limit, asked)
-        && mtu > most
+    let takes_link_mtu = matches!(read, Some(Kind::Tap { .. })) && asked.is_none();
+    if let (Some(Kind::AfXdp { .. }), Some(asked)) = (&read, asked)
+        && mtu > MAX_XDP_MTU
     {
-        let message = format!("interfaces.{name}.mtu: {mtu} is more than {what} carries");
-        let help = format!("write {most} or less, or use kind = {other}");
+        let message = format!("interfaces.{name}.mtu: {mtu} is more than af_xdp carries");
+        let help = format!("write {MAX_XDP_MTU} or less, or use kind = \"pci\" or \"af_packet\"");
         fields.error(asked.span, message, help);
     }
-    read.map(|kind| Interface { name, mtu, kind, nic })
+    read.map(|kind| Interface { name, mtu, takes_link_mtu, kind, nic })
 }
 
 /// Reports `[interfaces.eth1.100]`, which TOML reads as a section `100` within `eth1`.

@@ -438,7 +438,7 @@ proptest! {
         for (n, (kind, mtu)) in mtus.iter().enumerate() {
             let (kind, mtu) = match kind {
                 0 => ("kind = \"null\"".to_owned(), *mtu),
-                1 => ("kind = \"tap\"".to_owned(), (*mtu).min(1500)),
+                1 => ("kind = \"tap\"".to_owned(), *mtu),
                 2 => (format!("kind = \"memif\"\nsocket = \"/run/{n}\""), *mtu),
                 _ => (format!("kind = \"vhost-user\"\nsocket = \"/run/{n}\""), *mtu),
             };

@@ -92,7 +92,7 @@ impl Sample {
         let device = |interface: &Interface| Device {
             name: interface.name.clone(),
             is_up: interface.is_up(),
-            mtu: interface.mtu,
+            mtu: interface.current_mtu(),
             speed_mbps: interface.nic().and_then(|nic| nic.speed_mbps),
             missed: interface.missed(),
             damaged: interface.damaged(),

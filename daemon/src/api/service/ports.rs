@@ -166,7 +166,7 @@ pub(super) fn interface(
         absent_reason: interface.presence().absence().map(|one| one.why).unwrap_or_default(),
         link_up: interface.is_up(),
         link_speed_mbps: interface.nic().and_then(|nic| nic.speed_mbps).unwrap_or_default(),
-        mtu: interface.mtu.into(),
+        mtu: interface.current_mtu().into(),
         mac: interface.mac().to_string(),
         counters: Some(v1::DriverCounters {
             rx_packets: now.received_frames.saturating_sub(before.received_frames),

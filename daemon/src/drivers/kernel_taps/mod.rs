@@ -2,10 +2,11 @@
 //!
 //! A tap disappears with the daemon, and its successor starts with a random MAC and no addresses. [`link_local`] derives
 //! the link-local address from the link's MAC. The thread `sluice-taps` restores the site's addresses, as `keeper`
-//! decides.
+//! decides. [`mtu`] gives a tap the MTU of its link.
 
 mod keeper;
 pub mod link_local;
+pub mod mtu;
 mod netlink;
 
 use std::path::Path;

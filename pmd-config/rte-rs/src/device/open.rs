@@ -10,6 +10,7 @@ use crate::kernel::{KernelInterface, LinkState};
 use crate::log;
 use crate::nic::Carrier;
 use crate::remedy::Diagnosis;
+use crate::tap;
 use dpdk_sys::{rte_eth_dev_info, rte_ether_addr};
 use std::ffi::{CStr, c_int};
 use std::mem::MaybeUninit;
@@ -28,6 +29,8 @@ pub(crate) struct Core {
     spec: DeviceSpec,
     kernel: Option<KernelInterface>,
     nic: Option<Nic>,
+    /// Sends in place of a tap's driver.
+    tap: Option<tap::Writer>,
     /// The tap's drop count at the time it was plugged.
     initial_drops: u64,
     /// Serializes DPDK's control calls on this device, which must not run concurrently.
@@ -81,12 +84,15 @@ impl Core {
             kernel: None,
             initial_drops: 0,
             nic: None,
+            tap: None,
             control: Mutex::default(),
         };
         event::listen(core.id, spec.name());
         core.nic = spec.nic().map(|settings| Nic::new(&core, settings));
         if *spec.backing() == Backing::Created {
-            core.kernel = Some(KernelInterface::open(core.raw_info().if_index).map_err(refused)?);
+            let kernel = KernelInterface::open(core.raw_info().if_index).map_err(refused)?;
+            core.tap = Some(tap::Writer::open(&kernel).map_err(refused)?);
+            core.kernel = Some(kernel);
             core.initial_drops = core.tap_drops();
         }
         Ok(core)
@@ -106,6 +112,10 @@ impl Core {
 
     pub(crate) const fn kernel(&self) -> Option<&KernelInterface> {
         self.kernel.as_ref()
+    }
+
+    pub(crate) const fn tap(&self) -> Option<&tap::Writer> {
+        self.tap.as_ref()
     }
 
     /// Number of frames dropped because a tap was full. The tap driver does not count them.

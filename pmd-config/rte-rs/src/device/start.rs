@@ -1,7 +1,7 @@
 //! Configuring and starting a device.
 
 use super::open::Core;
-use super::{Backing, DeviceConfig, DeviceError, TransmitFree};
+use super::{DeviceConfig, DeviceError, TransmitFree};
 use crate::errno::Errno;
 use crate::kernel::KernelInterface;
 use crate::log::{self, LogLevel};
@@ -81,7 +81,10 @@ impl Core {
         if let Some(kernel) = self.kernel() {
             self.set_kernel_mtu(kernel, config.mtu)?;
         }
-        let max_frame_len = u32::from(config.mtu) + u32::from(FRAME_OVERHEAD);
+        let max_frame_len = match self.tap() {
+            Some(_) => pool.data_room().into(),
+            None => u32::from(config.mtu) + u32::from(FRAME_OVERHEAD),
+        };
         self.set_up_queues(config, &layout, info, pool)?;
         {
             let mut control = self.control();
@@ -144,9 +147,10 @@ impl Core {
     /// Returns the MTU to configure in the driver, with room for VLAN tags where possible.
     fn driver_mtu(&self, mtu: u16, info: &rte_eth_dev_info) -> Result<u32, DeviceError> {
         let most = u32::from(info.max_mtu).min(info.max_rx_pktlen.saturating_sub(HEADER_AND_FCS));
-        // Since DPDK 23.11 the tap driver advertises jumbo frames, which are untested.
-        let is_tap = *self.spec().backing() == Backing::Created;
-        let most = if is_tap { most.min(u32::from(ETHERNET_MTU + TAGS / 2)) } else { most };
+        // A tap's driver only receives, and fills a whole buffer whatever its MTU.
+        if self.tap().is_some() {
+            return Ok(ETHERNET_MTU.into());
+        }
         let fitted = if let Some(nic) = self.nic() {
             nic.driver.mtu_with_tags(mtu, most)
         } else {

@@ -4,10 +4,7 @@ use crate::support::{
     Port, TIMEOUT, World, enter_new_netns, frame, frames, ip, ip_fragment, service_tagged,
 };
 use arrayvec::ArrayVec;
-use rte_rs::{
-    BURST, Device, DeviceConfig, DeviceError, DeviceSpec, LinkState, MacSource, Mbuf, Parker,
-    Unparked,
-};
+use rte_rs::{BURST, DeviceSpec, LinkState, MacSource, Mbuf, Parker, Unparked};
 use std::time::{Duration, Instant};
 
 fn veth(world_mtu: u16) -> (World, DeviceSpec, DeviceSpec) {
@@ -333,15 +330,20 @@ fn set_mac_on_running_tap_updates_kernel_interface() {
 }
 
 #[test]
-fn tap_with_jumbo_mtu_is_rejected() {
+fn tap_carries_and_counts_jumbo_frames() {
     enter_new_netns();
     let world = World::new(9000);
-    let spec = DeviceSpec::tap("t0", "t0", MacSource::Random).unwrap();
-    let mut device = Device::plug(&world.eal, &spec).unwrap();
+    let mut tap = world.start(&DeviceSpec::tap("t0", "t0", MacSource::Random).unwrap());
+    tap.wait_for(LinkState::Up);
+    let mut kernel = world.start(&DeviceSpec::af_packet("t0").unwrap());
 
-    let error = device.start(&DeviceConfig::bridge(9000), &world.pool).unwrap_err();
+    world.cross(&mut tap, &mut kernel, &frames(9000));
+    world.cross(&mut kernel, &mut tap, &frames(9000));
 
-    assert!(matches!(error, DeviceError::MtuAbove { mtu: 9000, .. }), "{error}");
+    let (sent, counted) = (frames(9000).len() as u64, tap.device.statistics().unwrap());
+    assert_eq!((counted.sent_frames, counted.transmit_errors), (sent, 0));
+    let extended = tap.device.extended_statistics().unwrap();
+    assert!(extended.iter().any(|one| (one.name.as_str(), one.value) == ("tx_good_packets", sent)));
 }
 
 #[test]

@@ -156,13 +156,23 @@ fn invalid_interface_values_are_rejected() {
         ("kind = 'memif'\nsocket = '/m'\nzero_copy = true", "4:1 interfaces.p1.zero_copy: a memif server always copies; add role = \"client\" and make the peer the server, or remove zero_copy".to_owned()),
         ("kind = 'af_xdp'\nmtu = 3001", "3:7 interfaces.p1.mtu: 3001 is more than af_xdp carries; write 3000 or less, or use kind = \"pci\" or \"af_packet\"".to_owned()),
         ("kind = \"null\"\nmtu = 65536", "3:7 interfaces.p1.mtu: 65536 is out of range; write a whole number from 68 to 9600".to_owned()),
-        (
-            "kind = \"tap\"\nmtu = 1501",
-            "3:7 interfaces.p1.mtu: 1501 is more than a tap carries; write 1500 or less, or use kind = \"af_packet\" on a veth".to_owned(),
-        ),
         ("kind = \"null\"\nmtu = \"jumbo\"", "3:7 interfaces.p1.mtu: expected a number, found text; write a whole number from 68 to 9600".to_owned()),
     ] {
         refused(&format!("[interfaces.p1]\n{section}"), &[&expected]);
+    }
+}
+
+#[test]
+fn only_a_tap_without_an_mtu_takes_that_of_its_link() {
+    for (keys, expected) in [
+        ("kind = 'tap'", (1500, true)),
+        ("kind = 'tap'\nmtu = 1500", (1500, false)),
+        ("kind = 'tap'\nmtu = 9000", (9000, false)),
+        ("kind = 'null'", (1500, false)),
+    ] {
+        let text = format!("name = 'gw-a'\n[interfaces.p1]\n{keys}");
+        let node = NodeFile::parse("sluice.toml", &text).unwrap();
+        assert_eq!((node.interfaces[0].mtu, node.interfaces[0].takes_link_mtu), expected, "{keys}");
     }
 }
 
