@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use fabric::Session;
+use ipnet::IpNet;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use tokio::sync::mpsc::{self, Receiver};
@@ -14,7 +15,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use crate::adapter::Adapter;
-use crate::kernel::{Notice, Object, Request};
+use crate::kernel::{Alternatives, Notice, Object, Request};
 use crate::netlink::{Backlog, Client, Monitor};
 use crate::segments::Placement;
 use crate::vty;
@@ -33,10 +34,13 @@ pub async fn run(session: Session, run_dir: PathBuf) -> io::Result<Infallible> {
     let (sender, probes) = mpsc::channel(1);
     let (placed, placements) = mpsc::channel(1);
     let (anycast, wanted) = watch::channel(None);
+    let (contested, asked) = watch::channel(Vec::new());
+    let (answers, alternatives) = mpsc::channel(1);
     tokio::select! {
+        never = vty::routes::watch(&run_dir, asked, answers) => match never {},
         never = vty::watch(&run_dir, wanted, sender) => match never {},
         never = vty::segments::watch(&run_dir, placed) => match never {},
-        Err(error) = drive(&session, &anycast, probes, placements) => Err(io::Error::new(error.kind(), format!("netlink: {error}"))),
+        Err(error) = drive(&session, &anycast, &contested, probes, placements, alternatives) => Err(io::Error::new(error.kind(), format!("netlink: {error}"))),
     }
 }
 
@@ -58,8 +62,10 @@ pub fn remove_mirror() -> io::Result<()> {
 async fn drive(
     session: &Session,
     anycast: &watch::Sender<Option<IpAddr>>,
+    contested: &watch::Sender<Vec<IpNet>>,
     mut probes: Receiver<vty::Answer>,
     mut placements: Receiver<Placement>,
+    mut alternatives: Receiver<Alternatives>,
 ) -> io::Result<Infallible> {
     let started = Instant::now();
     let mut adapter = Adapter::default();
@@ -85,6 +91,7 @@ async fn drive(
             if backlog == Backlog::Empty {
                 if adapter.needs_routes(started.elapsed()) {
                     adapter.set_routes(started.elapsed(), client.routes()?);
+                    contested.send_replace(adapter.contested().to_vec());
                 }
                 for (request, errno) in client.execute(&adapter.requests(started.elapsed()))? {
                     adapter.refused(started.elapsed(), request, errno);
@@ -102,6 +109,7 @@ async fn drive(
                     adapter.record_unadvertised(unadvertised);
                 }
                 Some(placement) = placements.recv() => adapter.set_placement(placement),
+                Some(routes) = alternatives.recv() => adapter.set_alternatives(routes),
                 ready = monitor.readable() => {
                     ready?.clear_ready();
                     sleep(PAUSE).await;

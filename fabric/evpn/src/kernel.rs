@@ -1,5 +1,6 @@
 //! Kernel objects, notifications and requests, independent of their netlink encoding.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
 
@@ -122,12 +123,29 @@ pub(crate) enum Notice {
     Routing,
 }
 
-/// A route that a routing daemon has put into the main table.
+/// The next hops of a route.
+pub(crate) type Paths = Vec<(IfIndex, IpAddr)>;
+
+/// FRR's routes for some prefixes, best first, whether or not it has installed them.
+pub(crate) type Alternatives = BTreeMap<IpNet, Vec<Paths>>;
+
+/// A route of the main table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Route {
     pub to: IpNet,
+    pub origin: Origin,
     pub metric: u32,
-    pub via: Vec<(IfIndex, IpAddr)>,
+    pub via: Paths,
+}
+
+/// Who has made a route.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    RoutingDaemon,
+    /// The kernel, for an address of this device.
+    Address(IfIndex),
+    /// An administrator, DHCP or a router advertisement.
+    Other,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -28,6 +28,7 @@ pub fn parse_all(bytes: &[u8]) -> usize {
     let messages = netlink::decode::messages(bytes);
     messages.filter(|message| is_understood((message.message_type(), message.payload()))).count()
         + vty::neighbors(bytes).map_or(0, |neighbors| neighbors.len())
+        + vty::routes::learned(bytes).len()
         + vty::segments::parse_all(bytes)
         + usize::from(vty::has_own_path(bytes))
         + usize::from(vty::has_ipv6_vteps(bytes))

@@ -1,6 +1,7 @@
 //! Queries FRR's BGP sessions and the route of the anycast VTEP, on the sockets that `vtysh` uses. It stays in view
 //! mode, so it cannot change the configuration.
 
+pub(crate) mod routes;
 pub(crate) mod segments;
 
 use std::convert::Infallible;

@@ -15,9 +15,11 @@ def run(report: Report) -> None:
     report.title("EVPN, mode lease")
     with EvpnPair(report) as pair:
         gobgp = GoBgp(pair.lab, pair.fabric.kernel_host("gobgp", 20, capture=False))
-        pair.follow_guide()
+        pair.follow_guide(with_ospf=GATEWAYS[1])
         _guests(report, pair)
         _routes(report, pair, gobgp)
+        expect(report, "OSPF comes up at the underlay's MTU, and gives the route to a hypervisor's link",
+               lambda: "10.255.11.0/24" in pair.gateways[GATEWAYS[1]].said("fabric", "routes"), True)
         pair.check_result()
         pair.fail_over()
         pair.check_drain_warning("one `anycastVtep`")
@@ -34,7 +36,7 @@ def _guests(report: Report, pair: EvpnPair) -> None:
     expect(report, "BGP has told of the migration", lambda: remote_macs(gateway).get(mac), [vtep])
     shown = type_in(gateway, CHECK)
     report.check("the guide's commands show source, peer, MAC and route",
-                 all(word in shown for word in ("evpn", vtep, mac, "0.0.0.0/0")), shown)
+                 all(word in shown for word in ("evpn", vtep, mac, "10.255.0.0/16")), shown)
 
     numbered.speak(pair.stations, "server", 12, VID)
     expect(report, "the MAC moves to the VLAN, and the fabric follows",

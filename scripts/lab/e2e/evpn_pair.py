@@ -20,22 +20,23 @@ from .pair import GATEWAYS, VNI
 from .redundancy_mlag import Bond
 
 [_TAP], [_SITE] = guide_blocks("evpn.md", "toml"), guide_blocks("evpn.md", "yaml")
-_LEAF, _HYPERVISOR, ROUTE_TARGETS = guide_blocks("evpn.md", "frr")
+_LEAF, _HYPERVISOR, _OSPF, ROUTE_TARGETS = guide_blocks("evpn.md", "frr")
 PRINT, _DEVICES, CHECK, _SHARE, PRINT_FOR_PROXMOX = guide_blocks("evpn.md", "sh")
 ANYCAST = "10.255.100.1"
 # A tunnel that is declared down for want of a CPU is not what is tested here.
 _PATIENT_BFD = {"interval": "1s", "multiplier": 5}
 
 
-def start_leaf(fabric: Fabric) -> Router:
-    leaf = Router(fabric.lab, fabric.space, "leaf")
-    leaf.configure(_LEAF.replace("interval 100", "interval 2000") if timers.FAILOVER else _LEAF)
+def start_leaf(fabric: Fabric, ospf: str = "") -> Router:
+    """`ospf` is the configuration of its ospfd, if it is to run one."""
+    leaf = Router(fabric.lab, fabric.space, "leaf", ("zebra", "bfdd", "bgpd", *(["ospfd"] if ospf else [])))
+    leaf.configure((_LEAF.replace("interval 100", "interval 2000") if timers.FAILOVER else _LEAF) + ospf)
     return leaf
 
 
-def add_frr(gateway: Gateway) -> Router:
+def add_frr(gateway: Gateway, *more_daemons: str) -> Router:
     """Gives a gateway's node file the tap, and an FRR that does not run yet."""
-    router = Router(gateway.lab, gateway.namespace, gateway.name, ("zebra", "staticd", "bfdd", "bgpd"))
+    router = Router(gateway.lab, gateway.namespace, gateway.name, ("zebra", "staticd", "bfdd", "bgpd", *more_daemons))
     with pathlib.Path(gateway.node_file).open("a") as file:
         file.write(f'{_TAP}[evpn]\nrun_dir = "{router.folder}"\n')
     return router
@@ -83,9 +84,11 @@ class EvpnPair(FabricPair):
         return {"tunnelZones": [{"name": "dc", "kind": "vxlan", "hosts": GATEWAYS, "bfd": _PATIENT_BFD}],
                 "bridges": [{"name": "web", "vni": VNI}]}
 
-    def follow_guide(self, *, shares_vtep: bool = False) -> None:
-        self.leaf = start_leaf(self.fabric)
-        routers = {name: add_frr(gateway) for name, gateway in self.gateways.items()}
+    def follow_guide(self, *, shares_vtep: bool = False, with_ospf: str = "") -> None:
+        """The gateway `with_ospf` also follows the section on OSPF."""
+        ospf = _OSPF.replace("10.255.1.", f"10.255.{self.fabric.legs[with_ospf].number}.") if with_ospf else ""
+        self.leaf = start_leaf(self.fabric, ospf.replace("tap0", with_ospf).replace(" ge 32", " le 32"))
+        routers = {name: add_frr(gateway, *(["ospfd"] if name == with_ospf else [])) for name, gateway in self.gateways.items()}
         for name in ("hv-1", "hv-2"):
             self.add_hypervisor(name)
         self.form()
@@ -96,7 +99,8 @@ class EvpnPair(FabricPair):
             type_in(first, _SHARE)
         first.wait_programmed()
         for name, router in routers.items():
-            router.configure(type_in(self.gateways[name], PRINT.replace("10.255.1.254", self.fabric.legs[name].router4)))
+            printed = type_in(self.gateways[name], PRINT.replace("10.255.1.254", self.fabric.legs[name].router4))
+            router.configure(printed + (ospf if name == with_ospf else ""))
         self.configured = time.monotonic()
         self.settle()
 

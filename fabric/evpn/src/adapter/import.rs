@@ -14,10 +14,12 @@ use ipnet::IpNet;
 
 use super::mirror::Side;
 use super::{Adapter, Probe};
-use crate::kernel::Route;
+use crate::kernel::{Alternatives, IfIndex, Origin, Route};
 
 /// Pause after a dump of the routing table, per route, so that a large, busy table cannot monopolise the thread.
 const PAUSE_PER_ROUTE: Duration = Duration::from_micros(20);
+/// Maximum number of prefixes about which FRR is asked, shortest first.
+const MAX_CONTESTED: usize = 64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Fact {
@@ -38,7 +40,11 @@ impl Fact {
 
 #[derive(Debug, Default)]
 pub(super) struct State {
+    /// The routes that were reported.
     routes: BTreeMap<IpNet, Vec<NextHop>>,
+    /// The prefixes that the kernel routes without FRR or past the taps. FRR installs no route of its own for them.
+    contested: Vec<IpNet>,
+    alternatives: Alternatives,
     next_dump: Duration,
     /// Entries that disappeared since the last successful FRR probe. They are withdrawn only after two more probes,
     /// because FRR may have answered the next one before they disappeared.
@@ -53,24 +59,41 @@ impl Adapter {
         self.changed.routes && self.site.is_some() && now >= self.import.next_dump
     }
 
-    /// Processes a dump of the routing table. Of the routes over taps, the one with the lowest metric per prefix is
-    /// used.
+    /// Processes a dump of the routing table. Of the routing daemons' routes over taps, the one with the lowest metric
+    /// per prefix is used. Any other route may hide one, which then comes from [`Self::set_alternatives`].
     pub(crate) fn set_routes(&mut self, now: Duration, mut table: Vec<Route>) {
         self.changed.routes = false;
         self.import.next_dump =
             now + PAUSE_PER_ROUTE * u32::try_from(table.len()).unwrap_or(u32::MAX);
         table.sort_by_key(|route| route.metric);
         let taps: BTreeMap<_, _> = self.taps().collect();
-        let next_hop =
-            |(index, address)| Some(NextHop { link: (*taps.get(&index)?).to_owned(), address });
-        let mut routes = BTreeMap::new();
-        for route in table {
-            let mut via: Vec<_> = route.via.into_iter().filter_map(next_hop).collect();
-            via.sort();
-            if !via.is_empty() {
-                routes.entry(route.to).or_insert(via);
+        let (mut routes, mut others) = (BTreeMap::new(), BTreeSet::new());
+        for Route { to, origin, via, .. } in table {
+            let via = over_taps(&taps, &via);
+            match origin {
+                Origin::RoutingDaemon if !via.is_empty() => {
+                    routes.entry(to).or_insert(via);
+                }
+                // The site has the prefixes of the links.
+                Origin::Address(device) if taps.contains_key(&device) => {}
+                _ => {
+                    others.insert((to.prefix_len(), to));
+                }
             }
         }
+        let others = others.into_iter().map(|(_, to)| to).filter(|to| !routes.contains_key(to));
+        let contested: Vec<IpNet> = others.take(MAX_CONTESTED).collect();
+        for to in &contested {
+            let via = match self.import.alternatives.get(to) {
+                Some(all) => {
+                    all.iter().map(|via| over_taps(&taps, via)).find(|via| !via.is_empty())
+                }
+                // A route that has just been hidden stays until FRR has answered.
+                None => self.import.routes.get(to).cloned(),
+            };
+            routes.extend(via.map(|via| (*to, via)));
+        }
+        self.import.contested = contested;
         let mut former = take(&mut self.import.routes);
         for (to, via) in &routes {
             if former.remove(to).as_ref() != Some(via) {
@@ -79,6 +102,17 @@ impl Adapter {
         }
         self.import.missing.extend(former.into_keys().map(Fact::Route));
         self.import.routes = routes;
+    }
+
+    /// The prefixes for which FRR may have a route that is not in the kernel.
+    pub(crate) fn contested(&self) -> &[IpNet] {
+        &self.import.contested
+    }
+
+    /// Takes FRR's routes for the [contested](Self::contested) prefixes. They are used with the next dump.
+    pub(crate) fn set_alternatives(&mut self, alternatives: Alternatives) {
+        self.import.alternatives = alternatives;
+        self.changed.routes = true;
     }
 
     pub(crate) fn probe(&mut self, now: Duration, probe: Probe) {
@@ -161,4 +195,13 @@ impl Adapter {
             self.import.missing.insert(fact);
         }
     }
+}
+
+fn over_taps(taps: &BTreeMap<IfIndex, &str>, paths: &[(IfIndex, IpAddr)]) -> Vec<NextHop> {
+    let next_hop =
+        |&(index, address)| Some(NextHop { link: (*taps.get(&index)?).to_owned(), address });
+    let mut via: Vec<_> = paths.iter().filter_map(next_hop).collect();
+    via.sort();
+    via.dedup();
+    via
 }

@@ -13,8 +13,8 @@ use super::export::RETRY;
 use super::placement::READINGS;
 use super::{Adapter, Neighbor, Probe};
 use crate::kernel::{
-    Device, Endpoint, Entry, FdbNextHop, GROUP, IfIndex, Link, Notice, Object, Request, Role,
-    Route, Target,
+    Device, Endpoint, Entry, FdbNextHop, GROUP, IfIndex, Link, Notice, Object, Origin, Request,
+    Role, Route, Target,
 };
 use crate::segments::Placement;
 
@@ -420,6 +420,7 @@ fn lowest_metric_route_over_a_tap_is_reported_once() {
     let to = "0.0.0.0/0".parse().unwrap();
     let table = [(30, TAP), (10, 99), (20, TAP)].map(|(metric, index): (u8, _)| Route {
         to,
+        origin: Origin::RoutingDaemon,
         metric: metric.into(),
         via: vec![(index, ip(metric))],
     });
@@ -431,6 +432,35 @@ fn lowest_metric_route_over_a_tap_is_reported_once() {
         [Update::Route(to, vec![NextHop { link: "up0".into(), address: ip(20) }])]
     );
     assert_eq!(rig.healthy_for(2 * STEP), [Update::Route(to, Vec::new())]);
+}
+
+#[test]
+fn route_that_the_kernel_hides_is_taken_from_frr_without_a_gap() {
+    let to = "0.0.0.0/0".parse().unwrap();
+    let route = |origin, device| Route { to, origin, metric: 0, via: vec![(device, ip(1))] };
+    let by =
+        |router| [Update::Route(to, vec![NextHop { link: "up0".into(), address: ip(router) }])];
+    for hiding in [
+        route(Origin::Other, 99),
+        route(Origin::Other, TAP),
+        route(Origin::Address(99), 99),
+        route(Origin::RoutingDaemon, 99),
+    ] {
+        let mut rig = Rig::up();
+        rig.adapter.set_routes(rig.now, vec![route(Origin::RoutingDaemon, TAP)]);
+        assert_eq!(rig.updates(), by(1));
+        rig.adapter.set_routes(rig.now, vec![hiding.clone()]);
+        assert_eq!(rig.adapter.contested(), [to]);
+        assert_eq!(rig.healthy_for(3 * STEP), []);
+        let mut answer = |routes| {
+            rig.adapter.set_alternatives([(to, routes)].into());
+            assert!(rig.adapter.needs_routes(rig.now + STEP));
+            rig.adapter.set_routes(rig.now, vec![hiding.clone()]);
+            rig.healthy_for(2 * STEP)
+        };
+        assert_eq!(answer(vec![vec![(99, ip(2))], vec![(TAP, ip(3))]]), by(3));
+        assert_eq!(answer(Vec::new()), [Update::Route(to, Vec::new())]);
+    }
 }
 
 #[test]

@@ -10,7 +10,8 @@ use netlink_packet_core::{NLA_HEADER_SIZE, NetlinkBuffer, NlasIterator, parse_ip
 
 use super::uapi;
 use crate::kernel::{
-    ANYCAST_LABEL, Endpoint, Entry, FdbNextHop, GROUP, IfIndex, Link, Notice, Object, Route, Target,
+    ANYCAST_LABEL, Endpoint, Entry, FdbNextHop, GROUP, IfIndex, Link, Notice, Object, Origin,
+    Route, Target,
 };
 
 /// The messages of a datagram.
@@ -190,10 +191,15 @@ impl NextHops {
 pub(crate) fn route(payload: &[u8], next_hops: &NextHops) -> Option<Route> {
     let (header @ [family, prefix_len, source_len, _, table, protocol, ..], attributes) =
         Attributes::after_header::<{ uapi::RTMSG_LEN }>(payload)?;
-    let is_learned =
-        protocol > libc::RTPROT_STATIC && !matches!(protocol, uapi::RTPROT_RA | uapi::RTPROT_DHCP);
+    let origin = match protocol {
+        libc::RTPROT_KERNEL => {
+            attributes.number(libc::RTA_OIF).map_or(Origin::Other, Origin::Address)
+        }
+        ..=libc::RTPROT_STATIC | uapi::RTPROT_RA | uapi::RTPROT_DHCP => Origin::Other,
+        _ => Origin::RoutingDaemon,
+    };
     let is_cached = number_at(&header, 8)? & uapi::RTM_F_CLONED != 0;
-    if !is_learned || is_cached || table != libc::RT_TABLE_MAIN || source_len != 0 {
+    if is_cached || table != libc::RT_TABLE_MAIN || source_len != 0 {
         return None;
     }
     let default = match family {
@@ -208,8 +214,13 @@ pub(crate) fn route(payload: &[u8], next_hops: &NextHops) -> Option<Route> {
     } else {
         attributes.number(uapi::RTA_NH_ID).map(|id| next_hops.resolve(id)).unwrap_or_default()
     };
+    let to = attributes.address(libc::RTA_DST).unwrap_or(default);
+    if matches!(to, IpAddr::V6(to) if to.is_unicast_link_local()) {
+        return None;
+    }
     Some(Route {
-        to: IpNet::new(attributes.address(libc::RTA_DST).unwrap_or(default), prefix_len).ok()?,
+        to: IpNet::new(to, prefix_len).ok()?,
+        origin,
         metric: attributes.number(libc::RTA_PRIORITY).unwrap_or(0),
         via,
     })
