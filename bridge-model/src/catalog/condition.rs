@@ -388,6 +388,11 @@ conditions! {
         effect: "Its frames are dropped as `vni_unknown` or `vtep_unknown`, so the end hosts behind it are cut off from that bridge.",
         remedy: "Run `sluice undo` if the change was a slip. Otherwise give the VTEP the new VNI (for Linux, see `sluice fabric linux`), move its guests there, and delete the former VNI.",
         details: "The condition clears a minute after the last such frame. A former VNI counts for as long as the change is in the history.";
+    VtepMismatch = "VTEP_MISMATCH", Warning,
+        meaning: "A VTEP keeps sending tunnel packets with another source address, destination, UDP port, encapsulation or VNI than the site expects.",
+        effect: "These packets are not forwarded, so the end hosts behind that VTEP are cut off.",
+        remedy: "Make the VTEP and its tunnel agree. For Linux, `sluice fabric linux` prints the right commands.",
+        details: "The condition appears after five seconds of such packets, and clears 30 seconds after the last. It is only a remark if the sender may be a stranger. See docs/setup/tunnels.md#packets-that-no-tunnel-takes.";
     VlanReflects = "VLAN_REFLECTS", Warning,
         meaning: "Loop probes come back on the VLAN and trunk that they were sent on.",
         effect: "Flooded frames come back too, so end hosts in the overlay get them twice and their MACs flap. Nothing is blocked, because one end host can cause this.",

@@ -3,8 +3,11 @@
 //!
 //! Hosts of one site signal a frame's origin in a byte next to the VNI: see [`Mark`].
 
+use std::fmt;
+
 use super::bytes::{array, u16_at};
 use super::checksum::Sum;
+use super::ip::{Datagram, PROTOCOL_GRE, PROTOCOL_UDP, Packet};
 use crate::types::{SegmentId, Vni};
 
 /// Length of a VXLAN header in bytes.
@@ -13,6 +16,8 @@ pub const VXLAN_HEADER_LEN: usize = 8;
 pub const GRE_HEADER_LEN: usize = 8;
 /// The protocol type of Ethernet in GRE (RFC 7637 section 3.2).
 pub const GRE_ETHERNET: u16 = 0x6558;
+/// The UDP port of Geneve (RFC 8926 section 3.3).
+const GENEVE_PORT: u16 = 6081;
 /// The VNI of host messages and pseudowires, which no bridge has.
 pub const VNI_OF_HOSTS: u32 = 0;
 /// Flag I: the VNI is valid.
@@ -157,4 +162,43 @@ pub const fn gre_header(vni: Vni, mark: Mark) -> [u8; GRE_HEADER_LEN] {
     let [flags, _] = GRE_FLAG_KEY.to_be_bytes();
     let [high, low] = GRE_ETHERNET.to_be_bytes();
     [flags, 0, high, low, a, b, c, d]
+}
+
+/// The encapsulation that a packet appears to have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Shape {
+    /// VXLAN to this UDP port.
+    Vxlan(u16),
+    Gre,
+    Geneve,
+}
+
+impl fmt::Display for Shape {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Vxlan(port) => write!(f, "VXLAN to UDP port {port}"),
+            Self::Gre => f.write_str("GRE"),
+            Self::Geneve => f.write_str("Geneve"),
+        }
+    }
+}
+
+/// Recognises tunnelled Ethernet on any UDP port, to explain a packet that no tunnel takes. GRE without a valid key has
+/// no [`Inner`].
+pub fn recognize<'p>(packet: &Packet<'p>) -> Option<(Shape, Option<Inner<'p>>)> {
+    let carries_ethernet = |header| u16_at(header, 2) == Some(GRE_ETHERNET);
+    if packet.protocol == PROTOCOL_GRE {
+        return carries_ethernet(packet.payload).then(|| (Shape::Gre, gre(packet.payload).ok()));
+    }
+    let datagram = Datagram::parse(packet.payload).filter(|_| packet.protocol == PROTOCOL_UDP)?;
+    let bytes = datagram.payload;
+    let [first, _, _, _, high, middle, low, _] = array(bytes, 0)?;
+    if datagram.destination == GENEVE_PORT && carries_ethernet(bytes) {
+        let frame = bytes.get(VXLAN_HEADER_LEN + usize::from(first & 0x3f) * 4..)?;
+        let vni = u32::from_be_bytes([0, high, middle, low]);
+        return Some((Shape::Geneve, Some(Inner { vni, mark: Mark::NONE, frame })));
+    }
+    // Linux sets the top bit for group policies. Any other flag makes this another protocol.
+    (first & 0x7f == VXLAN_FLAG_VNI)
+        .then(|| (Shape::Vxlan(datagram.destination), vxlan(bytes).ok()))
 }

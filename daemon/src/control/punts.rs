@@ -133,6 +133,11 @@ impl Punts {
                 on_access.push((sample.port, sample.head.clone()));
             }
             let age = ticks_as_time(ticks.saturating_sub(sample.ticks), compiler.ticks_per_second);
+            if observed.samples.senders.wants_more(now, sample.reason) {
+                for worker in &self.shared.workers {
+                    worker.counters.arm(sample.port, sample.reason);
+                }
+            }
             observed.samples.keep(now.saturating_sub(age), sample);
         }
         drop(observed);

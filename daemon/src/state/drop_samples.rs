@@ -7,10 +7,15 @@ use bridge_model::catalog::reason::DropReason;
 use fwd::DropSample;
 use fwd::counters::PortSlot;
 
+use super::senders::Senders;
+use super::tunnel_packet::Stray;
+
 /// The newest sample for each port and drop reason, with its time.
 #[derive(Debug, Default)]
 pub struct Samples {
     kept: HashMap<(PortSlot, DropReason), (Duration, DropSample)>,
+    /// The senders of the tunnel packets among the samples.
+    pub senders: Senders,
 }
 
 impl Samples {
@@ -18,6 +23,9 @@ impl Samples {
     ///
     /// Memory is bounded by the number of port slots times the number of reasons.
     pub fn keep(&mut self, time: Duration, sample: DropSample) {
+        if let Some(packet) = Stray::of_sample(&sample) {
+            self.senders.record(time, sample.reason, packet);
+        }
         let kind = (sample.port, sample.reason);
         match self.kept.get(&kind) {
             Some((newest, _)) if *newest > time => {}

@@ -19,6 +19,7 @@ pub mod ping;
 pub mod ports;
 pub mod protocols;
 pub mod rates;
+pub mod senders;
 pub mod suppression;
 pub mod takeovers;
 #[cfg(test)]

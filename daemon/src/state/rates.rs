@@ -28,6 +28,10 @@ impl<T> Window<T> {
         }
     }
 
+    pub fn newest(&self) -> Option<&T> {
+        self.readings.back().map(|(_, reading)| reading)
+    }
+
     /// Returns the per-second rate of the counter that `value` reads, or 0 with fewer than two readings.
     pub fn per_second(&self, value: impl Fn(&T) -> u64) -> f64 {
         let (Some((from, first)), Some((to, last))) = (self.readings.front(), self.readings.back())

@@ -119,6 +119,7 @@ fn collect(shared: &Shared, site: &SiteView, now: Duration, scope: Scope) -> Vec
     port_limits::macs(shared, site, &mut list);
     if scope == Scope::Host {
         mac_table(shared, &mut list);
+        vteps::mismatches(shared, site, now, &mut list);
     }
     list.extend(shared.fabric.conditions.lock().iter().cloned());
     impact::grade(site, coverage, isolated, &mut list);

@@ -1,33 +1,40 @@
-//! Conditions for external VTEPs whose packets show that they are set up for another flood group or VNI.
+//! Conditions for external VTEPs whose packets show that they are set up otherwise than the site expects.
+
+mod mismatch;
 
 use std::time::Duration;
 
 use bridge_model::catalog::reason::DropReason;
-use bridge_model::topology::Tunnel;
-use bridge_model::types::{Name, Vni};
-use fwd::counters::PortSlot;
+use bridge_model::topology::{ControlPlane, Topology, Tunnel};
+use bridge_model::types::{BridgePortId, Fid, IndividualMac, Name, Vni};
+use fwd::counters::{Owner, PortSlot};
 
-use crate::state::conditions::{Condition, Reason};
+use self::mismatch::Heard;
+pub(crate) use self::mismatch::unknown_sender_remedy;
+use crate::state::conditions::{Condition, Reason, Severity};
+use crate::state::senders::Run;
 use crate::state::tunnel_packet::Outer;
-use crate::state::{Observed, SiteView};
+use crate::state::{Observed, Shared, SiteView};
 
+/// Maximum number of senders that are named although they may be strangers.
+const MAX_REMARKS: usize = 3;
 /// How long the condition lasts after a frame to an unknown flood group was dropped. Floods are rare, so a rate-based
 /// condition would flap.
 const SHOWN: Duration = Duration::from_secs(300);
 /// How long the condition lasts after a frame with a former VNI was dropped.
 const STALE_SHOWN: Duration = Duration::from_secs(60);
 
-/// Adds the conditions that each underlay link's newest drop samples show, skipping duplicates.
+/// Adds the conditions that a single dropped packet proves, skipping duplicates.
 pub(super) fn conditions(
     site: &SiteView,
     observed: &Observed,
     now: Duration,
     list: &mut Vec<Condition>,
 ) {
-    let groups = recent(site, observed, now, DropReason::GroupUnknown, SHOWN);
+    let groups = recent(observed, now, DropReason::GroupUnknown, SHOWN);
     let groups = groups.filter_map(|it| unknown_group(site, it));
     let vnis = stale_vnis(site, observed, now).map(|stale| stale.condition(site));
-    let uncarried = recent(site, observed, now, DropReason::VtepUnknown, STALE_SHOWN);
+    let uncarried = recent(observed, now, DropReason::VtepUnknown, STALE_SHOWN);
     let uncarried = uncarried.filter_map(|it| uncarried_bridge(site, it));
     for condition in groups.chain(vnis).chain(uncarried) {
         let is_same = |other: &Condition| {
@@ -39,18 +46,76 @@ pub(super) fn conditions(
     }
 }
 
-/// The outer headers of each link's newest packet that was dropped for `reason`, if that is less than `shown` ago.
+/// The outer headers of the packets that were dropped for `reason` less than `shown` ago.
 fn recent(
-    site: &SiteView,
     observed: &Observed,
     now: Duration,
     reason: DropReason,
     shown: Duration,
 ) -> impl Iterator<Item = Outer> {
-    let slots = (0..site.slots.owners().len()).filter_map(PortSlot::from_index);
-    let samples = slots.filter_map(move |slot| observed.samples.get(slot, reason));
-    let samples = samples.filter(move |(time, _)| now.saturating_sub(*time) < shown);
-    samples.filter_map(|(_, sample)| Outer::of_sample(sample))
+    let runs = observed.samples.senders.runs();
+    runs.filter(move |run| run.reason == reason && now.saturating_sub(run.last) < shown)
+        .filter_map(|run| run.packet.outer())
+}
+
+/// Adds a condition for each sender whose packets keep being dropped for a slip. Takes the locks of `shared` in turn.
+pub(super) fn mismatches(
+    shared: &Shared,
+    site: &SiteView,
+    now: Duration,
+    list: &mut Vec<Condition>,
+) {
+    let runs: Vec<Run> = {
+        let observed = shared.observed.lock();
+        let former = &observed.coverage.former_vnis;
+        let is_former =
+            |run: &Run| run.packet.outer().is_some_and(|it| former.contains_key(&it.vni));
+        let runs = observed.samples.senders.runs();
+        runs.filter(|run| run.is_lasting(now) && !is_former(run)).copied().collect()
+    };
+    let heard = Received { shared, site };
+    let judge = |run: &Run| mismatch::judge(site, &heard, run.reason, &run.packet);
+    let mut found: Vec<Condition> = runs.iter().filter_map(judge).collect();
+    found.sort_by(|a, b| a.object.cmp(&b.object).then(b.severity.cmp(&a.severity)));
+    found.dedup_by(|a, b| a.object == b.object);
+    let (remarks, warnings): (Vec<_>, Vec<_>) =
+        found.into_iter().partition(|one| one.severity == Severity::Info);
+    list.extend(warnings.into_iter().chain(remarks.into_iter().take(MAX_REMARKS)));
+}
+
+/// The counters and the MAC table, as evidence about peers.
+struct Received<'a> {
+    shared: &'a Shared,
+    site: &'a SiteView,
+}
+
+impl Received<'_> {
+    fn slot(&self, peer: &Name) -> Option<PortSlot> {
+        self.site.slots.find(&Owner::Port(Name::of_peer(peer)))
+    }
+}
+
+impl Heard for Received<'_> {
+    fn has_delivered(&self, peer: &Name) -> bool {
+        let observed = self.shared.observed.lock();
+        let counted = observed.window.newest().zip(self.slot(peer));
+        counted.is_some_and(|(reading, slot)| reading.total.port(slot).rx.frames > 0)
+    }
+
+    fn has_macs(&self, peer: &Name) -> bool {
+        let learned = |slot| self.shared.learning.lock().learner.learned_by_port(slot);
+        self.slot(peer).is_some_and(|slot| learned(slot) > 0)
+    }
+
+    fn place_of(&self, fid: Fid, mac: IndividualMac) -> Option<BridgePortId> {
+        Some(self.shared.learning.lock().learner.get(fid, mac)?.bridge_port)
+    }
+}
+
+/// Whether a controller names peers of `host`.
+pub(crate) fn has_controller(site: &Topology, host: &Name) -> bool {
+    let mut zones = site.tunnel_zones.values();
+    zones.any(|zone| zone.control_plane != ControlPlane::None && zone.hosts.contains(host))
 }
 
 /// A VTEP that sends the VNI which a bridge had before.
@@ -66,7 +131,7 @@ pub(crate) fn stale_vnis<'a>(
     observed: &'a Observed,
     now: Duration,
 ) -> impl Iterator<Item = StaleVni<'a>> {
-    let dropped = recent(site, observed, now, DropReason::VniUnknown, STALE_SHOWN);
+    let dropped = recent(observed, now, DropReason::VniUnknown, STALE_SHOWN);
     dropped.filter_map(|Outer { source, vni, .. }| {
         let bridge = observed.coverage.former_vnis.get(&vni)?;
         let tunnel = site.topology.tunnels.values().find(|tunnel| tunnel.remote == source)?;
@@ -228,6 +293,30 @@ mod tests {
 
         let expected = "192.0.2.9 sends VNI 5001 of bridges/web, which its tunnel does not carry";
         assert_eq!([messages("[7]"), messages("all")], [expected, ""]);
+    }
+
+    #[test]
+    fn lasting_drops_name_their_sender_once_unless_the_vni_is_a_former_one() {
+        let site = "hosts: [{name: gw-a, vtep: 192.0.2.1, underlay: [{interface: up0, addresses: 192.0.2.1/24}]}]\n\
+                    bridges: [{name: web, vni: 5001}]\n\
+                    tunnelZones: [{name: dc, kind: vxlan, udpPort: 8472, hosts: [gw-a]}]\n\
+                    tunnels: [{name: hv, zone: dc, remote: 192.0.2.9, vnis: all}]\n\
+                    accessPorts: [{name: vm1, bridge: web, host: gw-a, interface: vm1}]";
+        let shared = testing::shared(site, &["up0", "vm1"]);
+        let named_after = |second| {
+            let (now, mut list) = (Duration::from_secs(second), Vec::new());
+            for reason in [DropReason::NotForUs, DropReason::TunnelUnexpected] {
+                shared.observed.lock().samples.keep(now, DropSample { reason, ..sample() });
+            }
+            mismatches(&shared, &shared.site(), now, &mut list);
+            list.into_iter().map(|it| it.object).collect::<String>()
+        };
+
+        assert_eq!([0, 2, 4, 6].map(named_after), ["", "", "", "tunnels/hv"]);
+        let former_vnis = [(Vni::new(5001).unwrap(), "old".parse().unwrap())];
+        let former_vnis = std::sync::Arc::new(former_vnis.into());
+        shared.observed.lock().coverage = Coverage { former_vnis, ..Coverage::default() }.into();
+        assert_eq!(named_after(7), "");
     }
 
     #[test]

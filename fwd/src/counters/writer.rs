@@ -151,6 +151,12 @@ impl CounterWriter {
     #[inline]
     pub(crate) fn count_drop(&mut self, slot: PortSlot, reason: DropReason) -> bool {
         self.count_drops_unsampled(slot, reason, 1);
+        self.disarm(slot, reason)
+    }
+
+    /// Returns whether the control plane wants a sample for this port and reason.
+    #[inline]
+    pub(crate) fn disarm(&self, slot: PortSlot, reason: DropReason) -> bool {
         take_bit(self.shared.armed.get(slot.index()), 1 << reason.index())
     }
 

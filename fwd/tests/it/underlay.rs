@@ -224,6 +224,27 @@ fn non_tunnel_underlay_traffic_passes_to_and_from_the_kernel() {
 }
 
 #[test]
+fn tunnel_packet_that_goes_to_the_kernel_is_sampled_at_the_tap_on_request() {
+    let mut bench = bench();
+    let ends = (IpAddr::from([192, 0, 2, 2]), IpAddr::from([192, 0, 2, 1]));
+    let [vxlan, other] =
+        [vxlan_header(Vni::new(5001).unwrap(), Mark::NONE), [0x20; 8]].map(|head| {
+            let datagram =
+                Datagram::build(ends, (50_000, 8472), &[&head[..], &[0; 60]].concat(), true);
+            arriving(&bench, "192.0.2.2", ip::PROTOCOL_UDP, &datagram.unwrap())
+        });
+    bench.counters.arm_all();
+    for packet in [&other, &vxlan, &vxlan] {
+        let seen = bench.frame(NOW, UP, packet);
+        assert_eq!((seen.sent, seen.dropped), (vec![(KERNEL, packet.clone())], vec![]));
+    }
+    let sample = bench.samples.pop().unwrap();
+    assert_eq!(Some(sample.port), bench.slots.find(&Owner::Interface(name("eth5"))));
+    assert_eq!((sample.reason, &*sample.head), (DropReason::TunnelUnexpected, &*vxlan));
+    assert!(bench.samples.is_empty());
+}
+
+#[test]
 fn u7_icmp_that_does_not_fit_the_tap_goes_to_the_protocol_thread_alone() {
     let mut bench = bench();
     let mtu = usize::from(bench.underlay.links[0].kernel_mtu);

@@ -13,10 +13,10 @@ STATUS = "sluice status --all-hosts"
 # A command, and a pattern for its output. GATEWAY is the place of the fault.
 EVIDENCE = {"silent-trunk": (STATUS, "== GATEWAY ==.*TRUNK_SILENT"),
             "missing-vlan": (STATUS, r"== [^=]*GATEWAY[^=]* ==.*VLAN_MISSING"),
-            "silent-uplink": ("sluice tunnels --all-hosts", r"cn-1 +GATEWAY [^\n]* down"),
+            "silent-uplink": (STATUS, "== GATEWAY ==[^=]*UNDERLAY_SILENT"),
             "small-mtu": (STATUS, r"== [^=]*cn-1[^=]* ==.*way\s+to\s+GATEWAY;"),
             "second-gateway": (STATUS, r"VTEP\s+GATEWAY.*LOOP_CUT"),
-            "wrong-vni": ("sluice drops vni_unknown", r"10\.255\.0\.11.*50500")}
+            "wrong-vni": (STATUS, r"DEGRADED.*10\.255\.0\.11\s+sends\s+VNI\s+50500.*VTEP_MISMATCH")}
 
 
 def run(report: Report) -> None:

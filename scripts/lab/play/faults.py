@@ -63,7 +63,7 @@ def _silence_uplink(site: Site) -> Fault:
     link = ("ip", "-n", site.fabric.space, "link", "set", gateway)
     run(*link, "nomaster")
     return Fault(f"The underlay drops every frame from and to {UPLINK} of {gateway}, which keeps its carrier.",
-                 f"`sluice tunnels --all-hosts` shows that the tunnels of {gateway} are down, and no others.",
+                 f"`sluice status --all-hosts` reports UNDERLAY_SILENT at {gateway}.",
                  lambda: run(*link, "master", "segment"),
                  "Sluice notices within half a minute. VLANs move back only with `sluice rebalance`.")
 
@@ -81,7 +81,8 @@ def _mistype_vni(site: Site) -> Fault:
         f"ip link delete {device}", f"ip link add {device} up master br{VTEP_VNI} type vxlan id {wrong} dstport 4789",
         *(f"bridge fdb append 00:00:00:00:00:00 dev {device} dst {address}" for address in gateways)]))
     return Fault(f"{VTEP} uses VNI {wrong} for VLAN {VTEP_VID}, in place of {VTEP_VNI}.",
-                 "`sluice drops vni_unknown` shows its address and the VNI.", site.vtep.run_script, "The pings return at once.")
+                 "`sluice status --all-hosts` reports VTEP_MISMATCH, with its address and the VNI.", site.vtep.run_script,
+                 "The pings return at once, and the warning ends after half a minute.")
 
 
 KINDS: dict[str, Callable[[Site], Fault]] = {

@@ -18,7 +18,7 @@ use wire::ethernet::{HEADER_LEN, Header};
 use super::counters::since_clear;
 use super::ports::vid_counts;
 use super::timestamp;
-use crate::state::tunnel_packet::Outer;
+use crate::state::tunnel_packet::Stray;
 use crate::state::{Observed, Shared, SiteView};
 use crate::status::owner_text;
 
@@ -48,7 +48,7 @@ pub(super) fn hide_payloads(response: &mut v1::ListDropsResponse, caller: Option
 fn summary(sample: &DropSample) -> String {
     let text = wire::text::describe(&sample.head);
     let is_of_tunnel = matches!(sample.reason, DropReason::VniUnknown | DropReason::VtepUnknown);
-    match Outer::of_sample(sample).filter(|_| is_of_tunnel) {
+    match Stray::of_sample(sample).filter(|_| is_of_tunnel).and_then(|it| it.outer()) {
         Some(outer) => format!("{text} VNI {}", outer.vni),
         None => text,
     }

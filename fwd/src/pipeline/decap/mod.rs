@@ -108,6 +108,11 @@ fn classify_slow<F: Frame>(
                         if !egress.protocol.send_packet(event, link.id, copy, from, now) {
                             egress.counters.lost().snoops += 1;
                         }
+                    } else if slow_path::resembles_tunnel(frame.bytes())
+                        && let Some(tap) = image.bridge_ports.get(kernel)
+                    {
+                        let origin = Origin { port: tap.port(), ..ingress.origin(rx_meta) };
+                        egress.sample_undropped(frame, DropReason::TunnelUnexpected, origin);
                     }
                     scratch.put_action(index, rx_meta, Action::send(kernel));
                 }

@@ -21,7 +21,9 @@ use wire::ip::{
 use wire::membership::Query;
 use wire::neighbor::{ETHER_TYPE_ARP, NEIGHBOR_ADVERTISEMENT, NEIGHBOR_SOLICITATION};
 use wire::reserved;
-use wire::tunnel::{Inner, Mark, TunnelError, VNI_OF_HOSTS, VXLAN_HEADER_LEN, gre, vxlan};
+use wire::tunnel::{
+    Inner, Mark, TunnelError, VNI_OF_HOSTS, VXLAN_HEADER_LEN, gre, recognize, vxlan,
+};
 
 use crate::counters::PortSlot;
 use crate::image::{
@@ -83,6 +85,14 @@ pub(crate) fn receive(image: &Image, link: &LinkImage, frame: &[u8], pop: usize)
 #[cold]
 fn is_loop_probe(inner: &[u8]) -> bool {
     Header::parse(inner).is_ok_and(|header| reserved::classify(inner, &header).is_some())
+}
+
+/// Whether a frame for the kernel may come from a VTEP with the wrong port, encapsulation or destination.
+pub(super) fn resembles_tunnel(frame: &[u8]) -> bool {
+    let packet = Header::parse(frame).ok().and_then(|header| {
+        Packet::parse(header.type_or_length, frame.get(header.payload_offset()..)?)?.ok()
+    });
+    packet.is_some_and(|packet| recognize(&packet).is_some())
 }
 
 fn classify_packet(

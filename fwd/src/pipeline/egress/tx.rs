@@ -46,6 +46,19 @@ impl<F: Frame> Egress<F> {
         }
     }
 
+    /// Samples, if requested, a frame that would be dropped for `reason` if the kernel did not take it. `origin` names the
+    /// tap's port, which has no such drops, so that no real drop loses its sample.
+    pub(in crate::pipeline) fn sample_undropped(
+        &mut self,
+        frame: &F,
+        reason: DropReason,
+        origin: Origin,
+    ) {
+        if self.counters.disarm(origin.port, reason) {
+            sample(&mut self.counters, &mut self.samples, frame, reason, origin);
+        }
+    }
+
     /// Counts a frame that is dropped as `vlan_unknown` for its outer VID. The tag is read again here, so that
     /// classification need not keep it.
     #[inline(never)]

@@ -3,24 +3,32 @@
 use std::net::IpAddr;
 
 use bridge_model::catalog::reason::DropReason;
-use bridge_model::topology::{ControlPlane, Topology};
-use bridge_model::types::Name;
+use bridge_model::topology::Topology;
+use bridge_model::types::{Name, Vni};
 use fwd::DropSample;
-use wire::ethernet::Header;
-use wire::ip::Packet;
+
+use crate::state::tunnel_packet::Stray;
+use crate::status::vteps::{has_controller, unknown_sender_remedy};
 
 /// Returns a remedy that fits `sample` better than that of its reason, as seen by the host `here`.
 pub(super) fn of_sample(site: &Topology, here: &Name, sample: &DropSample) -> Option<String> {
-    if sample.reason != DropReason::VtepUnknown {
-        return None;
+    let packet = Stray::of_sample(sample)?;
+    match sample.reason {
+        DropReason::VtepUnknown => Some(unknown_vtep(site, here, packet.source)),
+        DropReason::VniUnknown => known_vni(site, packet.outer()?.vni),
+        DropReason::TunnelUnexpected => Some(format!(
+            "{} sends {} to {}. If it is a VTEP of the site, make that agree with `kind` and `udpPort` of its zone and with this host's `vtep`; without `dstport`, Linux uses port 8472.",
+            packet.source, packet.shape, packet.destination
+        )),
+        _ => None,
     }
-    // Pad the sample to its full length, because the parsers expect whole packets.
-    let mut frame = sample.head.to_vec();
-    frame.resize(usize::try_from(sample.len).ok()?, 0);
-    let header = Header::parse(&frame).ok()?;
-    let packet =
-        Packet::parse(header.type_or_length, frame.get(header.payload_offset()..)?)?.ok()?;
-    Some(unknown_vtep(site, here, packet.source))
+}
+
+fn known_vni(site: &Topology, vni: Vni) -> Option<String> {
+    let name = &site.bridges.values().find(|bridge| bridge.vni == Some(vni))?.name;
+    Some(format!(
+        "The VNI is right, but bridges/{name} has no open port on this host. Nothing, if another host forwards it; `sluice status` says whether its VLAN is blocked."
+    ))
 }
 
 fn unknown_vtep(site: &Topology, here: &Name, source: IpAddr) -> String {
@@ -45,12 +53,13 @@ fn unknown_vtep(site: &Topology, here: &Name, source: IpAddr) -> String {
             tunnel.name
         );
     }
-    if zones.any(|zone| zone.control_plane != ControlPlane::None) {
+    if has_controller(site, here) {
         format!(
-            "Nothing, if the count has stopped and `sluice fabric peers` lists {source}: the controller named it late. Otherwise have that VTEP announce the VNI, or stop it."
+            "Nothing, if the count has stopped and `sluice fabric peers` lists {source}: the controller named it late. {}",
+            unknown_sender_remedy(source, true)
         )
     } else {
-        format!("Add {source} as a `tunnels` object, or stop the sender.")
+        unknown_sender_remedy(source, false)
     }
 }
 
@@ -70,13 +79,20 @@ mod tests {
     }
 
     #[test]
+    fn vni_of_a_blocked_bridge_is_not_blamed() {
+        let site = bridge_model::site::parse("site", "bridges: [{name: web, vni: 5001}]").unwrap();
+        let [right, wrong] = [5001, 5002].map(|vni| known_vni(&site, Vni::new(vni).unwrap()));
+        assert!(right.unwrap().starts_with("The VNI is right, but bridges/web") && wrong.is_none());
+    }
+
+    #[test]
     fn only_a_stranger_is_to_be_added_as_a_tunnel() {
         for (zone_keys, source, start) in [
             ("", "192.0.2.2", "Nothing, if the count has stopped: the sender is hosts/b"),
             ("", "2001:db8::2", "Nothing, if the count has stopped: the sender is hosts/b"),
             ("", "192.0.2.3", "The sender is hosts/c: put it into a tunnel zone"),
             ("", "192.0.2.9", "The sender is tunnels/hv: add the bridge"),
-            ("", "192.0.2.77", "Add 192.0.2.77 as a `tunnels` object"),
+            ("", "192.0.2.77", "If 192.0.2.77 is another address of a listed VTEP, set `local`"),
             (", controlPlane: evpn", "192.0.2.77", "Nothing, if the count has stopped and"),
         ] {
             let remedy = remedy(zone_keys, source);
