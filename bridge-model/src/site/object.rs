@@ -119,6 +119,9 @@ impl<'n, 'e> Object<'n, 'e> {
                 continue;
             }
             let help = match nearest(key, self.known_keys.iter().copied()) {
+                _ if key.eq_ignore_ascii_case("mtu") => {
+                    "`mtu` is a key of each interface in the node file: see `sluice explain mtu`".to_owned()
+                }
                 Some(near) => format!("did you mean `{near}`?"),
                 // Inside braces, YAML reads `allowed: 10,20` as the value `10` followed by a key `20` without a value.
                 None if matches!(node.value, Value::Null) && key.starts_with(char::is_numeric) => {

@@ -97,6 +97,11 @@ mod tests {
     }
 
     #[test]
+    fn mtu_leads_to_the_node_file() {
+        assert!(find("mtu").unwrap()[0].meaning.contains("node file"));
+    }
+
+    #[test]
     fn every_alias_finds_its_term() {
         for (alias, term) in ALIASES {
             assert!(find(alias).unwrap().iter().any(|topic| topic.name == *term), "{alias}");

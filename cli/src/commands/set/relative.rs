@@ -1,11 +1,9 @@
 //! `KEY+=ITEMS` and `KEY-=ITEMS`: adding items to a list and removing them.
 
 use bridge_model::replicated::Object;
-use bridge_model::site;
 use bridge_model::topology::{
-    AllowedVlans, GatewayBridge, Kind, Topology, TrunkPort, Tunnel, VlanSet, VniSet,
+    AllowedVlans, GatewayBridge, Kind, Topology, TrunkPort, VlanSet, VniSet,
 };
-use bridge_model::types::{Name, Vni};
 use serde_json::Value;
 
 use super::super::assignment::Assignment;
@@ -23,16 +21,80 @@ pub(super) fn resolve_relative(
     assignments: Vec<Assignment>,
 ) -> Result<Vec<Assignment>, Failure> {
     let mut done: Vec<Assignment> = Vec::new();
-    for assignment in assignments {
+    for assignment in &assignments {
         let Some((items, adds)) = assignment.without_operator() else {
-            done.push(assignment);
+            refuse_swapped_operator(current, assignment)?;
+            done.push(assignment.clone());
             continue;
         };
         let earlier: Vec<_> = done.iter().filter(|it| it.key() == items.key()).cloned().collect();
         let edit = ListEdit { object: &assign(current, &earlier)?, items, adds };
         done.push(edit.resolve(site)?);
     }
+    if current.reference().kind == Kind::Tunnel && assignments.iter().any(is_relative) {
+        refuse_futile_removal(site, &assign(current, &done)?, &assignments)?;
+    }
     Ok(done)
+}
+
+/// Whether the site file's parser takes these items as a list for the key of `assignment`.
+fn takes_list(object: &Object, assignment: &Assignment, items: &[Value]) -> bool {
+    assign(object, &[assignment.with_value(items.into())]).is_ok()
+}
+
+/// Refuses `KEY=+5`, which would replace the list that `KEY+=5` adds to.
+fn refuse_swapped_operator(object: &Object, assignment: &Assignment) -> Result<(), Failure> {
+    let Some(items) = assignment.text().and_then(|text| text.strip_prefix('+')) else {
+        return Ok(());
+    };
+    if !takes_list(object, assignment, &[items.into()]) {
+        return Ok(());
+    }
+    let (object, key) = (object.reference(), assignment.path().join("."));
+    Err(Failure::Site(format!(
+        "{object}: {key}=+: write `{key}+={items}` to add to the list, or `{key}={items}` to replace it"
+    )))
+}
+
+/// Refuses to remove a bridge from one key of a tunnel while the other key still carries it in `changed`. A command that
+/// also sets or extends the other key moves the bridge there on purpose.
+fn refuse_futile_removal(
+    site: &Topology,
+    changed: &Object,
+    assignments: &[Assignment],
+) -> Result<(), Failure> {
+    let Object::Tunnel(tunnel) = changed.bare() else { return Ok(()) };
+    let is_given = |key| assignments.iter().any(|it| it.key().trim_end_matches('+') == key);
+    let removals = assignments.iter().filter_map(Assignment::without_operator);
+    for (items, _) in removals.filter(|(_, adds)| !adds) {
+        let typed = assign(changed, std::slice::from_ref(&items))?;
+        let Object::Tunnel(typed) = typed.bare() else { continue };
+        for bridge in site.bridges_of_tunnel(tunnel) {
+            let (name, Some(vni)) = (&bridge.name, bridge.vni) else { continue };
+            let why = match items.key() {
+                "bridges"
+                    if !is_given("vnis")
+                        && tunnel.selects(bridge)
+                        && typed.bridges.contains(name) =>
+                {
+                    format!("by its VNI: add `vnis-={vni}`")
+                }
+                "vnis"
+                    if !is_given("bridges")
+                        && typed.selects(bridge)
+                        && tunnel.bridges.contains(name) =>
+                {
+                    format!("by its name: add `bridges-={name}`")
+                }
+                _ => continue,
+            };
+            let (object, key) = (changed.reference(), items.key());
+            return Err(Failure::Site(format!(
+                "{object}: {key}-=: the tunnel would still carry {name} {why}, or set the list with `{key}=`"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// One `+=` or `-=`.
@@ -55,14 +117,6 @@ impl ListEdit<'_> {
         }
         // The parser checks the key and the items, and gives them the form in which the object has them.
         let typed = assign(self.object, std::slice::from_ref(&self.items))?;
-        if let (false, "bridges", Object::Tunnel(typed)) =
-            (self.adds, self.items.key(), typed.bare())
-            && let Some((name, vni)) = selected_and_unnamed(site, typed)
-        {
-            return Err(
-                self.refuse(&format!("the tunnel carries {name} by its VNI: use `vnis-={vni}`"))
-            );
-        }
         match (self.items.key(), self.object.bare(), typed.bare()) {
             ("allowed", Object::Trunk(trunk), _) => self.allowed(site, trunk),
             ("preferred", Object::Trunk(trunk), Object::Trunk(typed)) => {
@@ -72,7 +126,7 @@ impl ListEdit<'_> {
                 let combine = if self.adds { VniSet::union } else { VniSet::difference };
                 Ok(Assignment::new("vnis", &combine(&tunnel.vnis, &typed.vnis).to_string()))
             }
-            _ if holds_list(self.object.reference().kind, self.items.path()) => {
+            _ if takes_list(self.object, &self.items, &self.list_of(&typed)?) => {
                 let (mut list, items) = (self.list_of(self.object)?, self.list_of(&typed)?);
                 for item in items {
                     if !self.adds {
@@ -119,24 +173,8 @@ impl ListEdit<'_> {
     }
 }
 
-/// Returns a bridge that `typed` lists, but that the site's tunnel carries only by its VNI.
-fn selected_and_unnamed<'a>(site: &'a Topology, typed: &Tunnel) -> Option<(&'a Name, Vni)> {
-    let named = &site.tunnels.get(&typed.name)?.bridges;
-    let mut listed = typed.bridges.iter().filter_map(|name| site.bridges.get(name));
-    let bridge = listed.find(|bridge| typed.selects(bridge) && !named.contains(&bridge.name))?;
-    Some((&bridge.name, bridge.vni?))
-}
-
 fn vlan_list(key: &str, vids: &VlanSet) -> Assignment {
     Assignment::new(key, &if vids.is_empty() { "none".to_owned() } else { vids.to_string() })
-}
-
-/// Whether the reference of the site file describes a key as a list.
-fn holds_list(kind: Kind, path: &[String]) -> bool {
-    let section = site::reference().into_iter().find(|it| it.name == kind.collection());
-    let key =
-        path.iter().fold(section, |outer, key| outer?.keys.into_iter().find(|it| it.name == key));
-    key.is_some_and(|it| it.holds.contains("a list"))
 }
 
 /// Returns the list under which a trunk without one carries the same frames as now: every VID, except those of an

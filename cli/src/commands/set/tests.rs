@@ -135,6 +135,10 @@ fn relative_assignment_needs_a_list() {
     let port = object("accessPorts: [{name: p, bridge: web}]");
     for (typed, words) in [
         ("bridge+=db", "holds no list"),
+        ("admin+=up", "holds no list"),
+        ("description+=more", "holds no list"),
+        ("rateLimit+=1G", "holds no list"),
+        ("stormControl.broadcast+=5", "holds no list"),
         ("sourceGuard+=10.0.0.5", "there is no source guard"),
         ("bridges+=db", "has no key"),
     ] {
@@ -144,15 +148,41 @@ fn relative_assignment_needs_a_list() {
 }
 
 #[test]
-fn removing_a_name_that_a_tunnel_carries_by_vni_is_refused() {
-    let text = "bridges: [{name: web, vni: 7}]\ntunnels: [{name: hv, zone: dc, remote: 192.0.2.9, vnis: all}]";
-    let site = site::parse_objects("test", text).unwrap();
-    let (tunnel, typed) =
-        (Object::Tunnel(site.tunnels["hv"].clone()), Assignment::parse("bridges-=web"));
+fn removal_is_refused_while_the_other_key_of_the_tunnel_carries_the_bridge() {
+    let both = "bridges: [web], vnis: all";
+    for (keys, typed, advice) in [
+        ("vnis: all", "bridges-=web", Some("`vnis-=7`")),
+        (both, "bridges-=web", Some("`vnis-=7`")),
+        (both, "vnis-=5-9", Some("`bridges-=web`")),
+        ("bridges: [web]", "vnis-=7", Some("`bridges-=web`")),
+        (both, "bridges-=web vnis-=8", Some("`vnis-=7`")),
+        (both, "vnis-=8", None),
+        (both, "bridges-=web vnis-=7", None),
+        (both, "vnis-=7 bridges-=web", None),
+        ("bridges: [web]", "bridges-=web vnis+=7", None),
+    ] {
+        let tunnels = format!("tunnels: [{{name: hv, zone: dc, remote: 192.0.2.9, {keys}}}]");
+        let text = format!("bridges: [{{name: web, vni: 7}}]\n{tunnels}");
+        let site = site::parse_objects("test", &text).unwrap();
+        let assignments = typed.split(' ').map(|it| Assignment::parse(it).unwrap()).collect();
 
-    let failure = resolve_relative(&site, &tunnel, vec![typed.unwrap()]).unwrap_err();
+        match (resolve_relative(&site, &object(&tunnels), assignments), advice) {
+            (Ok(_), None) => {}
+            (Err(failure), Some(advice)) if failure.to_string().contains(advice) => {}
+            (outcome, _) => panic!("{keys}, {typed}: {outcome:?}"),
+        }
+    }
+}
 
-    assert!(failure.to_string().contains("`vnis-=7`"), "{failure}");
+#[test]
+fn plus_after_the_equals_sign_replaces_no_list() {
+    let tunnel = object("tunnels: [{name: hv, zone: dc, remote: 192.0.2.9, vnis: 7}]");
+    let trunk = object("trunks: [{name: t, gatewayBridge: gw, allowed: [7]}]");
+    for (object, key) in [(&tunnel, "vnis"), (&trunk, "allowed"), (&trunk, "preferred")] {
+        let failure = set(object, &[&format!("{key}=+5")]).unwrap_err().to_string();
+        assert!(failure.contains(&format!("`{key}+=5`")), "{failure}");
+    }
+    set(&trunk, &["native=+7", "description=+1 555"]).unwrap();
 }
 
 const LINKED: &str = "\
@@ -271,6 +301,7 @@ fn set_rejects_invalid_assignments_without_sending_them() {
         ("=down", "expected a key", Exit::Usage),
         ("labels={a", "expected a list or mapping", Exit::Usage),
         ("name=p2", "cannot change what identifies accessPorts/p1", Exit::Usage),
+        ("mtu=9000", "in the node file", Exit::Invalid),
         ("admn=", "did you mean `admin`?", Exit::Invalid),
         ("admin=sideways", "accessPorts/p1: \"sideways\" is not up or down", Exit::Invalid),
         ("host=", "`interface` without `host`", Exit::Invalid),
