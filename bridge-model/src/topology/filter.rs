@@ -108,8 +108,14 @@ impl Filter {
         self.0.is_empty()
     }
 
-    /// Whether an object matches every term. If a key holds a list, the list must contain the term's value.
-    pub fn matches(&self, object: &Object) -> bool {
+    /// The bridge that a term names.
+    pub fn bridge(&self) -> Option<&Name> {
+        self.0.iter().find(|(key, _)| *key == Key::Bridge).map(|(_, name)| name)
+    }
+
+    /// Whether an object matches every term. If a key holds a list, the list must contain the term's value. Of `site`,
+    /// only the [bridge](Self::bridge) matters, which a tunnel may carry by its VNI.
+    pub fn matches(&self, site: &Topology, object: &Object) -> bool {
         self.0.iter().all(|(key, value)| match (object.bare(), key) {
             (Object::Bridge(bridge), Key::Vni) => bridge.vni == vni(value),
             (Object::Lag(lag), Key::Host) => lag.hosts().contains(value),
@@ -126,7 +132,10 @@ impl Filter {
             (Object::StaticMac(entry), Key::Bridge) => entry.key.bridge == *value,
             (Object::StaticMac(entry), Key::Port) => entry.port == *value,
             (Object::TunnelZone(zone), Key::Host) => zone.hosts.contains(value),
-            (Object::Tunnel(tunnel), Key::Bridge) => tunnel.bridges.contains(value),
+            (Object::Tunnel(tunnel), Key::Bridge) => {
+                tunnel.bridges.contains(value)
+                    || site.bridges.get(value).is_some_and(|bridge| tunnel.selects(bridge))
+            }
             (Object::Tunnel(tunnel), Key::Zone) => tunnel.zone == *value,
             _ => false,
         })

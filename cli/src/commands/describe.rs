@@ -5,6 +5,7 @@ pub(super) mod settings;
 use std::fmt::Write as _;
 use std::io::Write;
 
+use bridge_model::replicated::Object;
 use proto::v1::{ListPortsRequest, Port, Resource};
 use serde::Serialize;
 use serde_json::Value;
@@ -83,7 +84,7 @@ pub(super) async fn run<W: Write>(
 
 async fn describe(client: &Client, kind: Kind, name: &str) -> Result<Description, Failure> {
     let resource = get::fetch(client, kind, name).await?;
-    let referrers = referrers(client, kind, name).await?;
+    let referrers = referrers(client, &resource, kind, name).await?;
     let (port, port_host) = match kind {
         Kind::Trunk | Kind::AccessPort => port(client, &resource).await?,
         _ => (None, None),
@@ -120,7 +121,12 @@ async fn read_port(client: &Client, name: &str) -> Result<Option<Port>, Failure>
     Ok(answer.ports.into_iter().find(|port| port.name == name))
 }
 
-async fn referrers(client: &Client, kind: Kind, name: &str) -> Result<Vec<String>, Failure> {
+async fn referrers(
+    client: &Client,
+    target: &Resource,
+    kind: Kind,
+    name: &str,
+) -> Result<Vec<String>, Failure> {
     let mut found = Vec::new();
     for (from, fields) in REFERENCES {
         let fields: Vec<&str> =
@@ -130,12 +136,19 @@ async fn referrers(client: &Client, kind: Kind, name: &str) -> Result<Vec<String
         }
         for resource in get::list(client, from).await?.resources {
             let spec = spec_value(&resource)?;
-            if fields.iter().any(|field| spec.get(*field).is_some_and(|value| names(value, name))) {
+            let is_named = |field: &&str| spec.get(*field).is_some_and(|value| names(value, name));
+            if fields.iter().any(is_named) || from == Kind::Tunnel && selects(&resource, target) {
                 found.push(resource.name);
             }
         }
     }
     Ok(found)
+}
+
+/// Whether `tunnel` carries `bridge` by its VNI.
+fn selects(tunnel: &Resource, bridge: &Resource) -> bool {
+    let (Ok(tunnel), Ok(bridge)) = (get::model(tunnel), get::model(bridge)) else { return false };
+    matches!((tunnel.bare(), bridge.bare()), (Object::Tunnel(tunnel), Object::Bridge(bridge)) if tunnel.selects(bridge))
 }
 
 /// Whether a field names the object, alone or in a list.

@@ -39,22 +39,33 @@ struct Criteria {
     selector: Selector,
     filter: Filter,
     owner: Option<Name>,
+    /// The bridge of a filter of tunnels, which may carry it by its VNI.
+    site: Topology,
 }
 
 impl Criteria {
-    fn of(kind: Kind, given: &Get) -> Result<Self, Failure> {
+    async fn of(client: &Client, kind: Kind, given: &Get) -> Result<Self, Failure> {
         let filter = given.filter.as_ref().map(|text| Filter::parse(kind, text)).transpose();
         let filter = filter.map_err(|why| Failure::Usage(format!("--filter: {why}")))?;
+        let (filter, mut site) = (filter.unwrap_or_default(), Topology::default());
+        if let Some(name) = filter.bridge().filter(|_| kind == Kind::Tunnel) {
+            match fetch(client, Kind::Bridge, name.as_str()).await {
+                Err(failure) if failure.exit() == Exit::NotFound => {}
+                bridge => _ = site.put(model(&bridge?)?),
+            }
+        }
         Ok(Self {
             selector: given.selector.clone().unwrap_or_default(),
-            filter: filter.unwrap_or_default(),
+            filter,
+            site,
             owner: given.owner.clone(),
         })
     }
 
     /// Whether the resource matches. An object from a newer release that cannot be decoded passes the filter.
     fn matches(&self, resource: &Resource) -> bool {
-        let passes = || model(resource).ok().is_none_or(|object| self.filter.matches(&object));
+        let passes =
+            || model(resource).ok().is_none_or(|object| self.filter.matches(&self.site, &object));
         self.owner.as_ref().is_none_or(|owner| owner.as_str() == resource.owner)
             && self.selector.matches(&resource.labels)
             && (self.filter.is_empty() || passes())
@@ -110,7 +121,7 @@ pub(super) async fn run<W: Write>(
     if name.is_some() && given.owner.is_some() {
         return Err(Failure::Usage("give a name or --owner, not both".to_owned()));
     }
-    let wanted = Criteria::of(kind, &given)?;
+    let wanted = Criteria::of(client, kind, &given).await?;
     if given.watch {
         // Normalise the name to the API's spelling, which differs for a static MAC.
         let name = name.map(|name| kind::resource_name(kind, &name));

@@ -94,6 +94,10 @@ class Scene:
         self.report.eventually("a VTEP that sends the former VNI is a finding", after_a_frame, contains("still sends VNI 10301"))
         self.report.eventually("and its VLAN does not pass", self.status, contains("49 of 50 VLANs pass; 301 may be down"))
         self.gateway.cli("undo")
+        listed = self.gateway.cli("get", "tunnels", "--filter", "bridge=vlan349", "-o", "name").stdout.split()
+        described = [name for name in self.gateway.json("describe", "bridges/vlan349")["referrers"] if "tunnels/" in name]
+        self.report.check("`--filter` and `describe` find a tunnel by its `vnis`",
+                          listed == ["tunnels/hv-1"] == described, (listed, described))
         self.gateway.cli("set", "tunnels/hv-1", "vnis-=10349")
         self.report.eventually("a VLAN that has lost its last VTEP is down", self.status,
                                contains("349 is down: no tunnel carries it any more"))

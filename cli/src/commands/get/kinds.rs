@@ -26,7 +26,7 @@ pub(super) async fn run<W: Write>(
     let detail = if shows_hosts { Detail::Full } else { Detail::Brief };
     let (mut all, mut tables) = (ListResourcesResponse::default(), Vec::new());
     for &kind in kinds {
-        let list = pages(client, kind, &Criteria::of(kind, given)?, detail).await?;
+        let list = pages(client, kind, &Criteria::of(client, kind, given).await?, detail).await?;
         if !list.resources.is_empty() {
             let rows = table(kind, &list.resources, out.format);
             let mut with_kind = rows.with_leading_column("KIND");

@@ -88,7 +88,7 @@ pub(super) async fn run<W: Write>(
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
     let Site { topology: site, revision } = whole_site(client).await?;
-    let links = select_links(&site, list, &Criteria::of(Kind::VlanLink, given)?)?;
+    let links = select_links(&site, list, &Criteria::of(client, Kind::VlanLink, given).await?)?;
     if out.format == Format::Csv {
         return super::vlans_csv::print(&site, &links, out);
     }
@@ -155,7 +155,7 @@ fn select_links<'a>(
     if let Some(owner) = &wanted.owner {
         links.retain(|link| site.owner_of(&reference(link)) == Some(owner));
     }
-    links.retain(|link| wanted.filter.matches(&Object::VlanLink(VlanLink::clone(link))));
+    links.retain(|link| wanted.filter.matches(site, &Object::VlanLink(VlanLink::clone(link))));
     Ok(links)
 }
 

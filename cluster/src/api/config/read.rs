@@ -198,7 +198,8 @@ pub(super) fn matching_objects(
     };
     let owner = field::optional_name("owner", &request.owner)?;
     let site = &state.topology;
-    let passes = |name: &ObjectRef| site.object(name).is_some_and(|object| filter.matches(&object));
+    let passes =
+        |name: &ObjectRef| site.object(name).is_some_and(|object| filter.matches(site, &object));
     let is_wanted = |name: &&ObjectRef| {
         owner.as_ref().is_none_or(|owner| site.owner_of(name) == Some(owner))
             && selector.selects(site, name)

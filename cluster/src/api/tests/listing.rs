@@ -28,6 +28,7 @@ tunnelZones: [{name: y, kind: vxlan, hosts: [a]}, {name: z, kind: vxlan, hosts: 
 tunnels:
 - {name: e, zone: y, remote: 192.0.2.8, bridges: [db]}
 - {name: f, zone: z, remote: 192.0.2.9, bridges: [web, db]}
+- {name: v, zone: z, remote: 192.0.2.10, vnis: 7}
 ";
 
 /// Returns the IDs of all listed objects, fetched one per page.
@@ -67,7 +68,8 @@ async fn filter_applies_across_listing_pages() {
         ("staticMacs?filter=bridge=web", "web/52:54:00:00:00:01"),
         ("staticMacs?filter=port=p3", "db/52:54:00:00:00:02"),
         ("tunnelZones?filter=host=b", "z"),
-        ("tunnels?filter=bridge=web", "f"),
+        ("tunnels?filter=bridge=web", "f v"),
+        ("tunnels?filter=bridge=db", "e f"),
         ("tunnels?filter=zone=y", "e"),
     ] {
         assert_eq!(listed(&served, query).await.join(" "), ids, "{query}");
