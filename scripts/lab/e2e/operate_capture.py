@@ -64,7 +64,9 @@ def _command(rig: Rig, *arguments: str) -> list[str]:
 
 def _start(rig: Rig, *arguments: str) -> "subprocess.Popen[bytes]":
     """A capture that the workers have begun."""
-    process = subprocess.Popen(_command(rig, *arguments), stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+    # The lab itself may run under nohup.
+    command = ["env", "--default-signal=HUP", *_command(rig, *arguments)]
+    process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
     rig.lab.on_close(process.kill)
     assert process.stderr is not None
     said = process.stderr.readline().decode()
@@ -174,6 +176,11 @@ def _ends(report: Report, rig: Rig) -> None:
         said = capture.stderr.read().decode()
         report.check("tshark reads the pipe, and its exit ends the capture",
                      (names, capture.wait(PATIENCE)) == (["accessPorts/a1"] * 5, 0) and "closed the pipe" in said, (names, said))
+    capture = _start(rig, "--drop-reason", "loop_cut", "-w", path, "-o", "json")
+    capture.send_signal(signal.SIGHUP)
+    result = _result(capture)
+    report.check("after SIGHUP the new capture has replaced the earlier one",
+                 (result["end"], _tshark(path, "frame.number")) == ("signal", []), result)
     capture = _start(rig, "--port", "a2", "-w", path, "-o", "json")
     rig.gateway.cli("delete", "accessPorts/a2")
     result = _result(capture)

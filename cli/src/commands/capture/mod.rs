@@ -90,9 +90,11 @@ pub(super) async fn run<W: Write>(
     sink::refuse_terminal(given)?;
     let mut messages = start(client, given).await?;
     let first = next(client, &mut messages, client.timeout()).await?;
-    let mut sink = Sink::open(given, &first.host, out)?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(Failure::Runtime)?;
     let mut terminate = signal(SignalKind::terminate()).map_err(Failure::Runtime)?;
+    let hang_up = (!ignores_hang_up()).then(|| signal(SignalKind::hangup()));
+    let mut hang_up = hang_up.transpose().map_err(Failure::Runtime)?;
+    let mut sink = Sink::open(given, &first.host, out)?;
     print_stderr(&format!("capturing on {} for at most {}", first.host, duration(given.duration)));
 
     let mut totals = Counts::default();
@@ -100,6 +102,7 @@ pub(super) async fn run<W: Write>(
         tokio::select! {
             _ = interrupt.recv() => {}
             _ = terminate.recv() => {}
+            Some(()) = async { hang_up.as_mut()?.recv().await } => {}
         }
         tokio::time::sleep(GRACE).await;
     };
@@ -113,6 +116,14 @@ pub(super) async fn run<W: Write>(
     closed?;
     report(given, &totals, end, out)?;
     Ok(Exit::Ok)
+}
+
+/// Whether this process was started to outlive its terminal, as by `nohup`. A handler of SIGHUP would undo that.
+fn ignores_hang_up() -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    // The mask is hexadecimal, and its lowest bit is SIGHUP.
+    mask.and_then(|mask| mask.chars().last()?.to_digit(16)).is_some_and(|bits| bits & 1 == 1)
 }
 
 /// Starts the capture on the host that `--host` names, or else on the one that has the ports.
