@@ -155,11 +155,21 @@ impl Client {
         Ok(Self::new(self.transport.clone(), credentials, &endpoint, self.timeout))
     }
 
+    /// Reads the cluster. Fails with the cause if this member does not know its members.
+    pub(crate) async fn known_cluster(&self, task: &str) -> Result<proto::v1::Cluster, Failure> {
+        let cluster = self.call(task, self.cluster().get_cluster(GetClusterRequest {})).await?;
+        if !cluster.members.is_empty() {
+            return Ok(cluster);
+        }
+        // Any read of the site waits for a member that is starting, or says why it is of no use.
+        let request = proto::v1::ListRevisionsRequest { page_size: 1, ..Default::default() };
+        self.call(task, self.config().list_revisions(request)).await?;
+        self.call(task, self.cluster().get_cluster(GetClusterRequest {})).await
+    }
+
     /// Returns the names of the members that forward, sorted.
     pub(crate) async fn hosts(&self) -> Result<Vec<String>, Failure> {
-        let mut service = self.cluster();
-        let cluster =
-            self.call("list the hosts", service.get_cluster(GetClusterRequest {})).await?;
+        let cluster = self.known_cluster("list the hosts").await?;
         let members = cluster.members.into_iter();
         let hosts = members.filter(|member| member.role() != MemberRole::Witness);
         let hosts: Vec<String> = hosts.map(|member| member.name).collect();

@@ -5,9 +5,7 @@ use std::io::Write;
 use std::time::Duration;
 
 use bridge_model::text::Escaped;
-use proto::v1::{
-    ClusterMember, GetClusterRequest, GetStatusRequest, HostProgress, MemberRole, Status,
-};
+use proto::v1::{ClusterMember, GetStatusRequest, HostProgress, MemberRole, Status};
 use serde::Serialize;
 
 use super::{get, ready};
@@ -121,9 +119,7 @@ async fn site(
     loop {
         let mut state = client.state();
         let status = client.call("read the status", state.get_status(GetStatusRequest {})).await?;
-        let mut cluster = client.cluster();
-        let request = cluster.get_cluster(GetClusterRequest {});
-        let cluster = client.call("read the cluster", request).await?;
+        let cluster = client.known_cluster("read the cluster").await?;
         // Use the cluster's revision if it is newer: a host that refuses a revision reports the older one that it still
         // runs.
         let wanted = cluster.revision.max(status.revision);

@@ -93,6 +93,10 @@ def _bit_flip(report, trio):
     report.block("\n".join(line for line in text.splitlines() if "host" in line or "do " in line)[:900])
     report.check("bits flip in the store of a stopped member: it is refused at the start, and it is said",
                  refused, text)
+    reads = [second.cli(*line.split(), check=False)
+             for line in ("export", "get bridges", "ports --all-hosts", "wait --for=programmed")]
+    report.check("it answers no read with an empty site",
+                 all(read.returncode == 6 and "does not know the site" in read.stderr for read in reads), reads)
     report.check("meanwhile the others make changes", first.cli(
         "apply", "-f", "-", text=BRIDGE % "flipped", check=False).returncode in (0, 7))
     second.stop()
