@@ -98,8 +98,10 @@ impl Hotplug {
     /// Returns the changes that `wanted` implies. Fails if they exceed this host's limits.
     fn check(&self, wanted: &[node::Interface]) -> Result<InterfaceChanges, Failure> {
         let difference = self.slots.difference(wanted);
-        admit(&self.opener.runtime.plan, wanted, &difference)
-            .map_err(|refusal| Failure::new(ErrorReason::LimitExceeded, refusal.to_string()))?;
+        admit(&self.opener.runtime.plan, wanted, &difference).map_err(|refusal| {
+            let failure = Failure::new(ErrorReason::LimitExceeded, refusal.to_string());
+            if refusal.is_cured_by_restart() { failure.with("restart", &true) } else { failure }
+        })?;
         let [added, changed, removed] = [difference.added, difference.changed, difference.removed]
             .map(|names| names.iter().map(site_name).collect());
         Ok(InterfaceChanges { added, changed, removed, absent: Vec::new() })

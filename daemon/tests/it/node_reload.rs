@@ -52,6 +52,11 @@ fn invalid_empty_or_truncated_node_file_changes_nothing() {
         assert_refused(reload(), reason, expected);
         assert!(bench.client.message_of("NODE_FILE_REFUSED").unwrap().contains(expected));
     }
+    bench.write_node_file(&whole.replace(VM1, &format!("{VM1}mtu = 9000\n")));
+    assert_refused(reload(), ErrorReason::LimitExceeded, "restart sluiced to apply the node file");
+    let mut conditions = bench.client.status().conditions.into_iter();
+    let remedy = conditions.find(|it| it.reason == "NODE_FILE_REFUSED").unwrap().remedy;
+    assert!(remedy.starts_with("Drain the host and restart"), "{remedy}");
     fs::remove_file(bench.gateway.path("sluice.toml")).unwrap();
     assert_refused(reload(), NodeFileInvalid, "cannot read the node file");
 

@@ -30,8 +30,7 @@ pub enum Refusal {
     TooManyVms(ObjectName),
     /// The interface's frames do not fit into the packet buffers.
     #[error(
-        "interface {interface}: mtu {mtu} is more than the {most} that the packet buffers were made for; \
-         lower it, or put the interface into the node file and restart sluiced"
+        "interface {interface}: mtu {mtu} is more than the {most} that the packet buffers were made for"
     )]
     Mtu {
         interface: ObjectName,
@@ -41,16 +40,22 @@ pub enum Refusal {
     },
     /// A NIC cannot use ordinary memory.
     #[error(
-        "interface {0}: a NIC needs hugepages, and sluiced started without enough of them; put the \
-         interface into the node file, reserve what `sluice check --host` says, and restart sluiced"
+        "interface {0}: a NIC needs hugepages, and sluiced started without enough of them \
+         (reserve what `sluice check --host` says)"
     )]
     NoHugepages(ObjectName),
     /// The interface's rings would exhaust the pool.
     #[error(
-        "interface {0}: there are no spare packet buffers for its queues; remove another interface, or \
-         put it into the node file and restart sluiced"
+        "interface {0}: there are no spare packet buffers for its queues, unless you remove another interface"
     )]
     NoBuffers(ObjectName),
+}
+
+impl Refusal {
+    /// Whether a start with the interface in the node file would plan for it.
+    pub const fn is_cured_by_restart(&self) -> bool {
+        matches!(self, Self::Mtu { .. } | Self::NoHugepages(_) | Self::NoBuffers(_))
+    }
 }
 
 /// Checks the interface counts against the limits that apply to every host.

@@ -7,6 +7,7 @@ use pmd_config::node::{NodeFile, NodeText};
 use proto::failure::Failure;
 use proto::v1::ErrorReason;
 
+use super::errors::needs_restart;
 use crate::drivers::interface_files::{AddedFile, read_text};
 use crate::state::conditions::{Condition, Reason};
 use crate::status::HOST;
@@ -24,7 +25,7 @@ pub struct Configured {
     /// Error from reading the added-interfaces file. The file is not written while this is set.
     pub(super) damage: Option<String>,
     /// Error of the last reload, if it was refused.
-    pub(super) refused: Option<String>,
+    pub(super) refused: Option<Failure>,
 }
 
 impl Configured {
@@ -91,8 +92,11 @@ impl Configured {
         let keys = self.restart_keys();
         let restart = (!keys.is_empty())
             .then(|| format!("{} has changed: {}", self.node_path.display(), keys.join(", ")));
+        let refused = self.refused.iter().map(|why| Condition {
+            remedy: needs_restart(why).then(|| Reason::RestartNeeded.remedy().to_owned()),
+            ..Condition::new(Reason::NodeFileRefused, HOST, why.to_string())
+        });
         let of_host = [
-            (Reason::NodeFileRefused, self.refused.clone()),
             (Reason::AddedInterfacesDamaged, self.damage.clone()),
             (Reason::RestartNeeded, restart),
         ];
@@ -103,6 +107,6 @@ impl Configured {
             let message = format!("the added interface is not in use: {}", one.why);
             Condition::new(Reason::InterfaceOverridden, format!("interfaces/{}", one.name), message)
         });
-        of_host.chain(overridden).collect()
+        refused.chain(of_host).chain(overridden).collect()
     }
 }

@@ -48,6 +48,19 @@ pub(super) fn in_use(removal: &v1::InterfaceChange, mirrored: &[String]) -> Fail
     interface_error(name, ErrorReason::InterfaceInUse, message)
 }
 
+/// Whether the interfaces exceed only what the daemon planned for at its start.
+pub(super) fn needs_restart(failure: &Failure) -> bool {
+    failure.metadata.contains_key("restart")
+}
+
+/// Adds the remedy to a failure that [needs a restart](needs_restart).
+pub(super) fn with_restart_remedy(mut failure: Failure, remedy: &str) -> Failure {
+    if needs_restart(&failure) {
+        failure.message = format!("{}. Memory is planned at the start: {remedy}", failure.message);
+    }
+    failure
+}
+
 pub(super) fn damaged(why: &str) -> Failure {
     let message = format!(
         "the file of added interfaces is damaged: repair it or move it away, and run `sluice \

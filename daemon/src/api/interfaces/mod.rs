@@ -130,7 +130,9 @@ impl Registry {
         if let Some(why) = &configured.damage {
             return Err(errors::damaged(why));
         }
-        let mut changes = self.plan(&list, named, options).await?;
+        let remedy = "put the interface into the node file and restart sluiced";
+        let changes = self.plan(&list, named, options).await;
+        let mut changes = changes.map_err(|why| errors::with_restart_remedy(why, remedy))?;
         if options.validate_only {
             return Ok(changes);
         }
@@ -157,7 +159,7 @@ impl Registry {
         let mut configured = self.configured.lock().await;
         let reloaded = self.try_reload(&mut configured, options).await;
         if !options.validate_only {
-            configured.refused = reloaded.as_ref().err().map(ToString::to_string);
+            configured.refused = reloaded.as_ref().err().cloned();
             self.publish(&configured);
         }
         reloaded
@@ -170,7 +172,9 @@ impl Registry {
     ) -> Result<v1::ReloadInterfacesResponse, Failure> {
         let before = configured.clone();
         let after = blocking(move || before.reloaded()).await?;
-        let mut changes = self.plan(&after.list, Actions::new(), options).await?;
+        let remedy = "restart sluiced to apply the node file as it is";
+        let changes = self.plan(&after.list, Actions::new(), options).await;
+        let mut changes = changes.map_err(|why| errors::with_restart_remedy(why, remedy))?;
         let restart_keys = after.restart_keys().into_iter().map(str::to_owned).collect();
         if !options.validate_only {
             if !changes.is_empty() {
