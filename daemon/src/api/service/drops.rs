@@ -1,5 +1,6 @@
 //! Lists drop counts by port and reason, each with a sample frame.
 
+mod known_vni;
 mod remedy;
 
 use std::cmp::Reverse;
@@ -127,7 +128,7 @@ pub(super) fn drops(
     let site = shared.site();
     let total = since_clear(shared);
     let observed = shared.observed.lock();
-    let mut lines: Vec<(DropReason, v1::Drop)> = Vec::new();
+    let mut lines: Vec<(u8, v1::Drop)> = Vec::new();
     let mut last_cleared = None;
     let mut is_known = request.port.is_empty() || is_port(&site.topology, &request.port);
     let reasons = || DropReason::ALL.iter().copied().filter(|r| wanted.is_none_or(|w| w == *r));
@@ -151,6 +152,13 @@ pub(super) fn drops(
             let specific =
                 sample.and_then(|it| remedy::of_sample(&site.topology, &site.view.host, it));
             line.remedy = specific.unwrap_or(line.remedy);
+            let outer =
+                sample.filter(|_| reason == DropReason::VniUnknown).and_then(Outer::of_sample);
+            let of_closed_bridge = outer.and_then(|outer| known_vni::remedy(&site, outer.vni));
+            // Such a drop only follows from another fault, so it comes after the drops of that.
+            let rank =
+                if of_closed_bridge.is_some() { 0 } else { severity_rank(reason.severity()) };
+            line.remedy = of_closed_bridge.unwrap_or(line.remedy);
             line.port.clone_from(&name);
             line.frames = frames;
             if let (DropReason::VlanUnknown, Owner::Port(trunk)) = (reason, owner) {
@@ -158,7 +166,7 @@ pub(super) fn drops(
             }
             line.clear_time = cleared.map(timestamp);
             line.frames_per_second = observed.window.per_second(|r| r.total.drops(slot, reason));
-            lines.push((reason, line));
+            lines.push((rank, line));
         }
     }
     if !is_known {
@@ -166,17 +174,14 @@ pub(super) fn drops(
     }
     if request.with_zero {
         for reason in reasons() {
-            if !lines.iter().any(|(seen, _)| *seen == reason) {
+            if !lines.iter().any(|(_, line)| line.reason == reason.name()) {
                 let at = (PortSlot::UNATTRIBUTED, reason);
-                lines.push((reason, v1::Drop { sample: None, ..drop_line(shared, &observed, at) }));
+                let line = v1::Drop { sample: None, ..drop_line(shared, &observed, at) };
+                lines.push((severity_rank(reason.severity()), line));
             }
         }
     }
-    lines.sort_by(|(a, line_a), (b, line_b)| {
-        let dropped = (line_a.frames == 0).cmp(&(line_b.frames == 0));
-        let severity = severity_rank(b.severity()).cmp(&severity_rank(a.severity()));
-        dropped.then(severity).then(line_b.frames.cmp(&line_a.frames))
-    });
+    lines.sort_by_key(|(rank, line)| (line.frames == 0, Reverse(*rank), Reverse(line.frames)));
     let drops = lines.into_iter().map(|(_, line)| line).collect();
     Ok(v1::ListDropsResponse { drops, clear_time: last_cleared.map(timestamp) })
 }
