@@ -15,8 +15,8 @@ use tracing_subscriber::fmt::format::{DefaultFields, Writer};
 use self::queue::Queue;
 
 /// The filter used unless `RUST_LOG` is set. Quietens openraft, which logs every heartbeat and every message to a dead
-/// member; the relevant cases are reported as conditions.
-const DEFAULT: &str = "info,openraft=error,openraft::replication=off";
+/// member; the relevant cases are reported as conditions, and the supervisor logs why a node has stopped.
+const DEFAULT: &str = "info,openraft=error,openraft::replication=off,openraft::core::raft_core=off";
 
 /// A guard that waits briefly for queued log lines when it is dropped.
 #[derive(Debug)]
@@ -77,6 +77,16 @@ mod tests {
     use std::io::{Read as _, Seek as _};
 
     use super::*;
+
+    #[test]
+    fn unanswered_raft_message_is_not_logged_as_an_error() {
+        let log = tracing_subscriber::fmt().with_env_filter(EnvFilter::new(DEFAULT)).finish();
+
+        tracing::subscriber::with_default(log, || {
+            assert!(!tracing::enabled!(target: "openraft::core::raft_core", tracing::Level::ERROR));
+            assert!(tracing::enabled!(target: "openraft::storage", tracing::Level::ERROR));
+        });
+    }
 
     #[test]
     fn logged_values_cannot_inject_newlines_or_terminal_escapes() {

@@ -175,7 +175,14 @@ impl Control {
         }
         let flushes = change.flush_scopes();
         if let Some(leases) = change.leases.as_ref().filter(|_| change.leases != self.view.leases) {
-            let open_vlans: usize = leases.open.values().map(VlanSet::len).sum();
+            // A lease also covers the VIDs that have no link.
+            let site = self.shared.site();
+            let linked = |(gateway, open): (&Name, &VlanSet)| {
+                let linked: VlanSet =
+                    site.topology.links_of(gateway).map(|it| it.key.vid).collect();
+                linked.intersection(open).len()
+            };
+            let open_vlans: usize = leases.open.iter().map(linked).sum();
             let (generation, fenced_hosts) = (leases.assignments.generation(), flushes.len());
             tracing::info!(%generation, open_vlans, fenced_hosts, "the designated forwarder assignment has changed");
         }
