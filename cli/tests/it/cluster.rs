@@ -220,7 +220,7 @@ fn removing_a_gateway_lists_its_remaining_trunks() {
     let outcome = daemon.run(&["cluster", "remove", "gw-a", "--yes"]);
 
     assert_eq!(outcome.code, 0, "{}", outcome.stderr);
-    let expected = "still in the site: trunks/trunk0, trunks/trunk1, hosts/gw-a; ";
+    let expected = "still in the site: trunks/trunk0, trunks/trunk1, hosts/gw-a; keep them if";
     assert!(outcome.stdout.contains(expected), "{}", outcome.stdout);
     assert!(!daemon.run(&["cluster", "remove", "gw-b", "--yes"]).stdout.contains("trunks/"));
 }

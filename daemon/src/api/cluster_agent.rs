@@ -468,6 +468,7 @@ impl Agent {
             storage: self.cluster.storage_fault(),
             member_storage: cluster::host::StorageFault::of_voters(&state, &reports),
             rotation: state.rotation_progress(),
+            members: self.members.keys().cloned().collect(),
             silent,
             lost_paths: lost_paths(&state, &paths),
             probe_envelope: probe_envelope(&state, &reports),

@@ -188,6 +188,8 @@ pub struct ClusterView {
     pub member_storage: Vec<(Name, cluster::host::StorageFault)>,
     /// The CA rotation in progress.
     pub rotation: Option<RotationProgress>,
+    /// The other members.
+    pub members: Vec<Name>,
     /// Members that have stopped reporting.
     pub silent: Vec<Name>,
     /// The lost heartbeat paths of members that are still reachable on other paths.

@@ -15,6 +15,17 @@ use crate::state::{ClusterView, Observed};
 /// Grace period before a missing leader is reported. A normal election is shorter.
 const ELECTION: Duration = Duration::from_secs(3);
 
+/// Replaces the remedy of each condition that follows from the fault of a host which `--host` cannot reach.
+pub(super) fn advise_on_non_members(view: &ClusterView, conditions: &mut [Condition]) {
+    for one in conditions {
+        if let Some(host) = one.cause_host.as_ref().filter(|host| !view.members.contains(host)) {
+            one.remedy = Some(format!(
+                "The fault is at {host}, which is no member of this cluster: repair it, join its replacement, or delete it from the site."
+            ));
+        }
+    }
+}
+
 /// Whether the `LEASE_LOST` condition applies. In that state this host does not know which host forwards.
 pub(super) fn has_lost_lease(view: &ClusterView) -> bool {
     view.unleased.is_some_and(|age| age >= ELECTION + view.slack * 3)
@@ -230,6 +241,7 @@ mod tests {
     fn each_cluster_fault_raises_its_condition() {
         let minute = Duration::from_secs(60);
         let cluster = ClusterView {
+            members: Vec::new(),
             slack: Duration::ZERO,
             heartbeat_gap_max: None,
             leaderless: Some(minute),
@@ -293,6 +305,21 @@ mod tests {
         observed.cluster.lost_arbiters = ["gw-b", "w-1"].map(|name| name.parse().unwrap()).into();
         assert_eq!(reasons(&observed), [("LEASE_LOST", "host".to_owned())]);
         assert!(lease_lost(&observed.cluster).contains("(gw-b, w-1)"));
+    }
+
+    #[test]
+    fn remedy_sends_nobody_to_a_removed_member() {
+        let host: Name = "gw-b".parse().unwrap();
+        for members in [vec![host.clone()], Vec::new()] {
+            let view = ClusterView { members, ..ClusterView::default() };
+            let down = Condition::new(Reason::TunnelDown, "hosts/gw-b", "");
+            let mut list = [Condition { cause_host: Some(host.clone()), ..down }];
+
+            advise_on_non_members(&view, &mut list);
+
+            let is_replaced = list[0].remedy.as_ref().is_some_and(|it| it.contains("no member"));
+            assert_eq!(is_replaced, view.members.is_empty());
+        }
     }
 
     #[test]

@@ -46,6 +46,7 @@ pub fn conditions(shared: &Shared, now: Duration) -> Vec<Condition> {
     let site = shared.site();
     let mut list = collect(shared, &site, now, Scope::Host);
     site::folded(&shared.lint.of(&site.topology).warnings, &mut list);
+    cluster::advise_on_non_members(&shared.observed.lock().cluster, &mut list);
     sort(&mut list);
     list
 }
@@ -64,6 +65,7 @@ pub fn conditions_of(shared: &Shared, now: Duration, objects: &[ObjectRef]) -> V
         collect(shared, &site, now, if is_narrow { Scope::Attachments } else { Scope::Host });
     list.retain(|condition| names.contains(&condition.object));
     site::about(&shared.lint.of(&site.topology).warnings, objects, &mut list);
+    cluster::advise_on_non_members(&shared.observed.lock().cluster, &mut list);
     sort(&mut list);
     list
 }

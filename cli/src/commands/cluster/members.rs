@@ -226,8 +226,8 @@ pub(super) async fn remove<W: Write>(
     } else {
         trunks.push(format!("hosts/{name}"));
         format!(
-            "  still in the site: {}; delete what no longer exists. `sluice status` lists the \
-             VLANs that wait for this host\n",
+            "  still in the site: {}; keep them if a new {name} will join, and delete them if \
+             not. `sluice status` lists the VLANs that wait for this host\n",
             trunks.join(", ")
         )
     };
