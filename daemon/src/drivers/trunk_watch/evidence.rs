@@ -21,6 +21,8 @@ use crate::state::{Learning, Shared, SiteView};
 
 /// The longest wait for the MAC table, which the control thread locks while it installs new tables.
 const LEARNER_WAIT: Duration = Duration::from_millis(5);
+/// The `EtherType` of announcements.
+const RARP: u16 = 0x8035;
 
 /// Drop reasons that do not count as data: frames that a switch may originate, or that are in none of the trunk's
 /// VLANs.
@@ -117,6 +119,10 @@ fn sighting(
     for link in links.filter(|link| link.key.vid == vid) {
         let fid = site.numbering.fid_of_bridge(&link.bridge, None);
         match fid.and_then(|fid| learning.learner.get(fid, source)) {
+            // A new forwarder also announces recent MACs, which no table has.
+            None if header.type_or_length == RARP => {
+                return Some(Sighting { vid, origin: Origin::Overlay });
+            }
             None => is_physical &= learns_every_vm(&site.topology, &link.bridge),
             Some(EntryView { fid, bridge_port, .. }) => {
                 let location = site.numbering.locate(fid, bridge_port);
@@ -129,6 +135,15 @@ fn sighting(
     }
     let is_flood = is_physical && header.destination.is_group();
     Some(Sighting { vid, origin: if is_flood { Origin::PhysicalFlood } else { Origin::Unknown } })
+}
+
+/// Returns the origin of the frames that a trunk accepts. Only for transit does it accept a VLAN that another forwards.
+pub(super) fn origin_of_accepted(topology: &Topology, trunk: &Name) -> Origin {
+    let trunk = topology.trunks.get(trunk);
+    match trunk.and_then(|trunk| topology.gateway_bridges.get(&trunk.gateway_bridge)) {
+        Some(gateway) if !gateway.transits() => Origin::Physical,
+        _ => Origin::Unknown,
+    }
 }
 
 /// Returns the counters of the trunks that the prober checks.

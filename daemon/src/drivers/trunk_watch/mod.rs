@@ -20,7 +20,7 @@ use bridge_model::topology::Topology;
 use bridge_model::types::{InterfaceId, Name};
 use failover::Timing;
 use failover::claims::{Claim, Source};
-use failover::probing::{Origin, Probe, Sighting};
+use failover::probing::{Probe, Sighting};
 use failover::transit::{Readings, ReceivedBpdu};
 use failover::trunks::Event;
 use fwd::{DropSample, PuntFrame};
@@ -245,8 +245,9 @@ impl TrunkWatch {
         // Frames of a forwarded VLAN are not sampled, so only counters show them.
         let suspect = prober.trunks().map(|trunk| (trunk, prober.suspect_vlans(trunk)));
         for (trunk, vids) in self.suspect.read(&self.shared, site, suspect) {
+            let origin = evidence::origin_of_accepted(&site.topology, &trunk);
             for vid in vids.iter() {
-                self.handle(now, Event::Frame(&trunk, Sighting { vid, origin: Origin::Unknown }));
+                self.handle(now, Event::Frame(&trunk, Sighting { vid, origin }));
             }
         }
         self.handle(now, Event::Round(&readings));
