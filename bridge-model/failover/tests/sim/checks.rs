@@ -133,8 +133,11 @@ fn forwarding_has_returned(world: &mut World) -> Verdict {
     let vms: Vec<u8> = world.plan.vm_locations().filter(is_served).flat_map(traffic::vms).collect();
     let mut numbers = Vec::new();
     let probes = vms.iter().map(|vm| (SERVER, *vm)).chain(vms.iter().map(|vm| (*vm, SERVER)));
+    let has_port = |vlan: &usize| working.iter().any(|host| world.port_passes(*host, *vlan));
+    let vlans: Vec<usize> =
+        (0..2).filter(|vlan| has_port(vlan) && !world.looks_split(*vlan)).collect();
     for (source, destination) in probes {
-        for vlan in 0..2 {
+        for &vlan in &vlans {
             numbers.push(world.ledger.0.len());
             world.send(vlan, source, destination);
         }

@@ -74,7 +74,23 @@ impl World {
                 self.plan.class == Class::SilentAndQuiet && self.plan.layout == Layout::Pair,
                 "on an idle network, nothing shows which of two ports has failed",
             ),
+            (
+                self.looks_split(vlan),
+                "a mute port that no other trunk reaches looks like one half of a split network",
+            ),
         ])
+    }
+
+    /// Whether the forwarder's port is mute, and receives the server but no other trunk.
+    pub(crate) fn looks_split(&self, vlan: usize) -> bool {
+        let gateways = || self.plan.layout.gateways();
+        let is_apart = |one| self.has(one, &[Kind::Apart]);
+        gateways().any(|one| {
+            self.forwards(one, vlan)
+                && self.has(one, &[Kind::PortMute])
+                && !self.has(one, &[Kind::PortDead, Kind::PortDeaf])
+                && (is_apart(one) || gateways().filter(|other| *other != one).all(is_apart))
+        })
     }
 
     /// Why a member's status may call a VLAN passing that loses its frames.
