@@ -176,7 +176,7 @@ conditions! {
     TrunkSilent = "TRUNK_SILENT", Error,
         meaning: "A trunk has carrier, but continuity checks show that its switch port passes no frames in one direction or in both.",
         effect: "The trunk is withdrawn, and its VLANs move. Those that no other trunk can take are cut off.",
-        remedy: "Check the switch port: its VLANs, spanning tree state, ACLs and error counters, and both fibres. The trunk returns by itself when probes pass.",
+        remedy: "Check the switch port: its VLANs, spanning tree state, ACLs and error counters, and both fibres. Then check the uplink of that switch. The trunk returns by itself when probes pass.",
         details: "In mode `stp-transparent` it means that no trunk of the host forwards, as is normal while the switches listen after a start. See docs/operate/redundancy.md#continuity-checks.";
     LoopCut = "LOOP_CUT", Error,
         meaning: "Loop detection found that frames sent on one port or VLAN come back on another or through a tunnel, and has blocked one end.",

@@ -18,7 +18,7 @@ fn name(text: &str) -> Name {
 
 /// Returns a site with the gateways `gw-N` and VLANs 1 to 8. Each VLAN's VNI is `vni` plus its VID.
 fn site(gateways: &[u8], vni: usize, keys: &str) -> Topology {
-    site_with(gateways, vni, keys, &Vec::from_iter(1..=ALL))
+    site_with(gateways, vni, keys, &(1..=ALL).collect::<Vec<_>>())
 }
 
 fn site_with(gateways: &[u8], vni: usize, keys: &str, vids: &[usize]) -> Topology {

@@ -9,8 +9,8 @@ fn rack() -> BTreeSet<Name> {
     [trunk(0), trunk(1)].into()
 }
 
-fn sighting(number: u16, origin: Origin) -> Option<Sighting> {
-    Some(Sighting { vid: vid(number), origin })
+fn sighting(number: u16, origin: Origin) -> Sighting {
+    Sighting { vid: vid(number), origin }
 }
 
 impl Bench {
@@ -50,7 +50,7 @@ fn r8_rack_without_its_uplink_is_withdrawn_until_the_repair() {
         {
             let mut bench = Bench::with_rack(hosts, Some(frames(true)));
             // The forwarder's frames reach its neighbour.
-            bench.ports[1].own_traffic = sighting(1, origin);
+            bench.ports[1].own_traffic = Some(sighting(1, origin));
             bench.uplink(Some(fault), &[]);
             bench.run(12);
             assert_eq!(bench.withdrawn(), rack(), "{hosts:?}, {fault:?}, {origin:?}");
@@ -71,7 +71,7 @@ fn r8_rack_without_its_uplink_is_withdrawn_until_the_repair() {
 #[test]
 fn r8_last_frames_of_a_forwarder_are_no_end_host_to_its_neighbour() {
     let mut bench = Bench::with_rack(SITES[0], Some(frames(true)));
-    bench.ports[1].own_traffic = sighting(1, Origin::Unknown);
+    bench.ports[1].own_traffic = Some(sighting(1, Origin::Unknown));
     bench.uplink(Some(Fault::Dead), &[]);
     bench.run(12);
     bench.ports[0].forwarded = VlanSet::default();
@@ -94,8 +94,8 @@ fn r8_unicast_of_end_hosts_shows_which_rack_is_cut_off() {
 #[test]
 fn r8_vlan_that_the_uplink_lacks_is_withdrawn_in_the_whole_rack_until_the_repair() {
     for hosts in SITES {
-        let mut bench = Bench::with_rack(hosts, sighting(2, Origin::Unknown));
-        bench.ports[1].own_traffic = sighting(2, Origin::Overlay);
+        let mut bench = Bench::with_rack(hosts, Some(sighting(2, Origin::Unknown)));
+        bench.ports[1].own_traffic = Some(sighting(2, Origin::Overlay));
         bench.uplink(None, &[2]);
         bench.run(6 * SECOND);
         assert_eq!(bench.offers(hosts[2])[0], "h0: 2", "{hosts:?}");
@@ -118,7 +118,7 @@ fn r8_rack_with_an_end_host_of_its_own_is_a_split_and_withdraws_nothing() {
         for (fault, pruned) in [(Some(Fault::Dead), &[][..]), (None, &[1])] {
             let mut bench = Bench::with_rack(hosts, Some(frames(true)));
             // Only the forwarder gets the end host's unicast.
-            bench.ports[0].own_traffic = sighting(1, Origin::Physical);
+            bench.ports[0].own_traffic = Some(sighting(1, Origin::Physical));
             bench.uplink(fault, pruned);
             bench.run(7 * SECOND);
             assert_eq!(bench.ever_withdrawn(), [].into(), "{hosts:?}, {fault:?}");
