@@ -42,7 +42,7 @@ const FWD: Layers = &[
 ];
 
 const FAILOVER: Layers = &[
-    &["host", "switch_port", "timing", "vids"],
+    &["host", "lap", "switch_port", "timing", "vids"],
     &["heartbeat", "switchover"],
     // One layer, because the lease thread owns all three.
     &["lease", "member", "paths"],
