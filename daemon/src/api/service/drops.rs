@@ -152,8 +152,9 @@ pub(super) fn drops(
             let specific =
                 sample.and_then(|it| remedy::of_sample(&site.topology, &site.view.host, it));
             line.remedy = specific.unwrap_or(line.remedy);
-            let outer =
-                sample.filter(|_| reason == DropReason::VniUnknown).and_then(Outer::of_sample);
+            let outer = sample
+                .filter(|_| reason == DropReason::VniUnknown)
+                .and_then(|it| Stray::of_sample(it)?.outer());
             let of_closed_bridge = outer.and_then(|outer| known_vni::remedy(&site, outer.vni));
             // Such a drop only follows from another fault, so it comes after the drops of that.
             let rank =
