@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bridge_model::compile::{Learned, covering};
 use bridge_model::text::Quoted;
-use bridge_model::topology::{SendsTo, Tunnel, VniSet, unfit_for_host};
+use bridge_model::topology::{AdminState, SendsTo, Tunnel, VniSet, unfit_for_host};
 use bridge_model::types::{Name, Vni};
 
 use crate::{Fabric, Site, limits};
@@ -132,6 +132,7 @@ impl Fabric {
                     bfd: None,
                     ingress_replication: true,
                     sends_to,
+                    admin: AdminState::Up,
                 };
                 learned.tunnels.insert(tunnel.name.clone(), tunnel);
             }

@@ -154,7 +154,7 @@ impl Site {
 
     /// Whether the peer is out of reach.
     pub(super) fn is_down(&self, peer: &Peer<'_>) -> bool {
-        self.view.peers_down.contains(peer.name)
+        self.view.peers_down.contains(peer.name) || peer.tunnel.is_some_and(|it| !it.admin.is_up())
     }
 
     /// The underlay links of this host.

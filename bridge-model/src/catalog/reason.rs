@@ -294,8 +294,8 @@ drop_reasons! {
         "The underlay marked the outer packet as congested (ECN), and the inner packet is not ECN-capable (RFC 6040 section 4.2).",
         "Find the congested link of the underlay. End hosts that use ECN slow down without losing packets.";
     PeerDown = "peer_down", Tunnel, Expected,
-        "BFD reports the sender of the tunnel packet as down, so its packets are refused until both sides agree that the session is up.",
-        "See `sluice tunnels`. If this lasts, packets pass in one direction only: check the underlay between the two.";
+        "The sender's tunnel has `admin: down`, or BFD reports the sender as down. Its packets are then refused until both sides agree that the session is up.",
+        "See `sluice tunnels`. If BFD stays down, packets pass in one direction only: check the underlay between the two.";
     TunnelNoRoute = "tunnel_no_route", Tunnel, Config,
         "There is no underlay link and no route towards the remote VTEP.",
         "Add a route to this host's `routes`, or an address in the VTEP's network to a link of its `underlay`.";

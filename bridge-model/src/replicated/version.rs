@@ -28,8 +28,10 @@ impl LogVersion {
     pub const V4: Self = Self(4);
     /// Release 0.5.0.
     pub const V5: Self = Self(5);
+    /// Release 0.6.0.
+    pub const V6: Self = Self(6);
     /// The newest version that this build can apply.
-    pub const NEWEST: Self = Self::V5;
+    pub const NEWEST: Self = Self::V6;
 
     /// Converts a version number from a message. Release 0.1.0 sends no number, so 0 means version 1.
     pub const fn from_wire(number: u32) -> Self {
@@ -134,6 +136,7 @@ fn of_object(object: &Object) -> LogVersion {
         .max(of_port_security(object))
         .max(of_preferred_vids(object))
         .max(of_vni_ranges(object))
+        .max(of_tunnel_admin(object))
 }
 
 /// Version 2 is needed for `nativeEgress` on a trunk and `dot1qTunnel` on a bridge.
@@ -246,6 +249,11 @@ fn of_preferred_vids(object: &Object) -> LogVersion {
 fn of_vni_ranges(object: &Object) -> LogVersion {
     let is_newer = matches!(object.bare(), Object::Tunnel(tunnel) if !tunnel.vnis.is_empty());
     if is_newer { LogVersion::V5 } else { LogVersion::V1 }
+}
+
+fn of_tunnel_admin(object: &Object) -> LogVersion {
+    let is_newer = matches!(object.bare(), Object::Tunnel(tunnel) if !tunnel.admin.is_up());
+    if is_newer { LogVersion::V6 } else { LogVersion::V1 }
 }
 
 fn of_flood_groups(object: &Object) -> LogVersion {
@@ -374,6 +382,15 @@ mod tests {
         for (vnis, version) in [("none", LogVersion::V1), ("all", LogVersion::V5)] {
             let text =
                 format!("tunnels: [{{name: hv, zone: dc, remote: 192.0.2.9, vnis: {vnis}}}]");
+            assert_eq!(of_site(&crate::site::parse_objects("test", &text).unwrap()), version);
+        }
+    }
+
+    #[test]
+    fn tunnel_that_is_down_needs_log_version_6() {
+        for (admin, version) in [("up", LogVersion::V1), ("down", LogVersion::V6)] {
+            let text =
+                format!("tunnels: [{{name: hv, zone: dc, remote: 192.0.2.9, admin: {admin}}}]");
             assert_eq!(of_site(&crate::site::parse_objects("test", &text).unwrap()), version);
         }
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 
-use super::{Bridge, ControlPlane, Fragmentation, SendsTo, Topology, VniSet};
+use super::{AdminState, Bridge, ControlPlane, Fragmentation, SendsTo, Topology, VniSet};
 use crate::site::groups::LINK_ATTACHMENT;
 use crate::site::keys::{Key, site_keys};
 use crate::site::overlay::{
@@ -13,7 +13,7 @@ use crate::site::overlay::{
     FRAGMENTATION, IP_VERSION, LINK_ADDRESSES, NEXT_HOPS, ROUTES, SENDS_TO, TTL, TUNNEL_KIND,
     UDP_PORT, UNDERLAY, VNIS, VTEP,
 };
-use crate::site::values::{BOOL, NAME, NAMES, VID};
+use crate::site::values::{ADMIN, BOOL, NAME, NAMES, VID};
 use crate::types::{Name, VlanId};
 use wire::ip::{HOP_LIMIT, why_not_host_address};
 
@@ -412,6 +412,9 @@ site_keys! {
         /// to all hosts because it does not learn, or to their `anycastVtep`.
         sends_to: SendsTo = SendsTo::One => Key::new("sendsTo", SENDS_TO)
             .note("With `all`, only the DF forwards its frames into an MLAG.");
+        /// The administrative state. While it is `down`, the VTEP gets no frames, its own are dropped as
+        /// peer_down, and its absence raises no alarm.
+        admin: AdminState = AdminState::Up => Key::new("admin", ADMIN);
     }
 }
 

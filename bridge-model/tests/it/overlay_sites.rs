@@ -155,6 +155,7 @@ fn tunnel(index: usize) -> impl Strategy<Value = Tunnel> {
             bfd,
             ingress_replication: index == 1,
             sends_to: bridge_model::topology::SendsTo::One,
+            admin: bridge_model::topology::AdminState::Up,
         })
 }
 

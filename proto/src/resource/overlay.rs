@@ -357,6 +357,7 @@ impl From<&Tunnel> for v1::Tunnel {
                 SendsTo::Anycast => Some(v1::tunnel::SendsTo::Anycast.into()),
             },
             ingress_replication: tunnel.ingress_replication,
+            admin: (!tunnel.admin.is_up()).then(|| super::admin(tunnel.admin)),
         }
     }
 }
@@ -378,5 +379,6 @@ pub fn tunnel(path: &str, id: Name, tunnel: &v1::Tunnel) -> Read<Tunnel> {
         bfd: bfd(&at("bfd"), tunnel.bfd.as_ref())?,
         sends_to: sends_to(&at("sends_to"), tunnel.sends_to.unwrap_or(0))?,
         ingress_replication: tunnel.ingress_replication,
+        admin: super::admin_state(&at("admin"), tunnel.admin.unwrap_or(0))?,
     })
 }

@@ -365,6 +365,11 @@ fn tunnel() -> impl Strategy<Value = Tunnel> {
             zone,
             remote,
             vnis: ["none", "all", "7,10-19"][bridges.len()].parse().unwrap(),
+            admin: if remote.is_ipv6() && bfd.is_some() {
+                AdminState::Down
+            } else {
+                AdminState::Up
+            },
             bridges,
             bfd,
             ingress_replication,

@@ -44,7 +44,7 @@ class Formats:
 
 _FORMATS = {"0.1.0": Formats(log=1, heartbeat=2, claims=None), "0.2.0": Formats(log=2, heartbeat=3, claims=None),
             "0.3.0": Formats(log=3, heartbeat=3, claims=1), "0.4.0": Formats(log=4, heartbeat=3, claims=1),
-            "0.5.0": Formats(log=5, heartbeat=3, claims=1)}
+            "0.5.0": Formats(log=5, heartbeat=3, claims=1), "0.6.0": Formats(log=6, heartbeat=3, claims=1)}
 # Changes that need a log version.
 _FEATURES = {
     2: {"slower fail-over timers": {"failover": {"heartbeatInterval": "100ms", "multiplier": 10}},
@@ -57,6 +57,9 @@ _FEATURES = {
     5: {"a tunnel with a range of VNIs": {
         "tunnelZones": [{"name": "ranged", "kind": "vxlan"}],
         "tunnels": [{"name": "ranged", "zone": "ranged", "remote": "203.0.113.77", "vnis": "900-999"}]}},
+    6: {"a tunnel that is down": {
+        "tunnelZones": [{"name": "resting", "kind": "vxlan"}],
+        "tunnels": [{"name": "resting", "zone": "resting", "remote": "203.0.113.78", "admin": "down"}]}},
 }
 # Heartbeat format 2 can name 64 gateway bridges that a host cannot use. These trunks have no interface.
 _SPARE = [f"spare-{number}" for number in range(65)]

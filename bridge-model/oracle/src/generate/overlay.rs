@@ -4,9 +4,9 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use bridge_model::topology::{
-    AccessPort, Ageing, BfdTimers, Binding, Fragmentation, Host, IpFamily, LinkAttachment,
-    NativeEgress, Route, Seed, StaticKey, StaticMac, Topology, TrunkPort, Tunnel, TunnelDscp,
-    TunnelKind, TunnelZone, UdpChecksum, UnderlayLink, VniSet, Vtep,
+    AccessPort, AdminState, Ageing, BfdTimers, Binding, Fragmentation, Host, IpFamily,
+    LinkAttachment, NativeEgress, Route, Seed, StaticKey, StaticMac, Topology, TrunkPort, Tunnel,
+    TunnelDscp, TunnelKind, TunnelZone, UdpChecksum, UnderlayLink, VniSet, Vtep,
 };
 use bridge_model::types::{Name, Vni};
 
@@ -233,6 +233,7 @@ fn tunnel(random: &mut Random, index: usize) -> Tunnel {
         zone: name(random.pick(&["z0", "z1"])),
         remote: random.pick(&external).parse().unwrap(),
         vnis: if index == 1 && bridges.len() == 1 { VniSet::all() } else { VniSet::default() },
+        admin: if index == 0 && bridges.len() == 1 { AdminState::Down } else { AdminState::Up },
         bridges,
         bfd: bfd(random),
         ingress_replication: index == 2,

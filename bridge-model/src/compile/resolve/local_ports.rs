@@ -261,7 +261,9 @@ impl<'a> Local<'a> {
     /// The peer of this name, unless it is down or quarantined from `bridge`.
     pub(crate) fn usable_peer(&self, name: &Name, bridge: &Name) -> Option<PeerId> {
         let HostView { peers_down, quarantine, .. } = self.view;
-        let is_usable = !peers_down.contains(name) && !quarantine.excludes(name, bridge);
+        let is_usable = !peers_down.contains(name)
+            && !quarantine.excludes(name, bridge)
+            && self.topology.tunnels.get(name).is_none_or(|tunnel| tunnel.admin.is_up());
         self.underlay.peer_id(name).filter(|_| is_usable)
     }
 

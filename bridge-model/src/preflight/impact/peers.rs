@@ -82,7 +82,8 @@ impl<'a> Overlay<'a> {
                 ways.insert(way, (Kind::TunnelZone, &zone.name));
             }
             let tunnels = self.index.tunnels_of_bridge(&bridge.name).map(|it| &site.tunnels[it]);
-            for tunnel in tunnels.filter(|tunnel| tunnel.zone == zone.name) {
+            for tunnel in tunnels.filter(|tunnel| tunnel.zone == zone.name && tunnel.admin.is_up())
+            {
                 let Some(local) = local_address(host, tunnel) else { continue };
                 if is_controlled || has_route(host, tunnel.remote) {
                     let group = bridge.flood_group.filter(|_| site.joins_group(tunnel, bridge));

@@ -267,6 +267,13 @@ fn c3_down_peer_is_removed_from_all_bridges_but_keeps_its_port_id() {
 }
 
 #[test]
+fn c3_tunnel_that_is_set_down_is_removed_from_all_bridges_and_still_watched() {
+    let found = site(&SITE.replace("bridges: [web]}", "bridges: [web], admin: down}"));
+    assert_eq!(flood(&found, "web"), ["p1", "@a/5001"]);
+    assert!(found.tables.underlay.peers.iter().any(|peer| peer.name == name("far")));
+}
+
+#[test]
 fn c4_every_local_bridge_has_vni_entry_even_when_down() {
     let vnis = |text: &str| -> Vec<(u32, bool, usize)> {
         let found = site(text);
