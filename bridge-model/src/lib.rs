@@ -16,6 +16,7 @@ pub mod key;
 pub mod lacp;
 pub mod nearest;
 pub mod preflight;
+pub mod reach;
 pub mod replicated;
 pub mod reuse;
 pub mod site;

@@ -16,7 +16,8 @@
 //! * [`gateway::Gateway`] decides what this host forwards, until when, and what it announces. Its [`claims`]
 //!   cover what leases cannot.
 //!
-//! [`trunks::Trunks`] finds trunks that pass nothing and runs transit, [`switchover::Relay`] handles single frames
+//! [`trunks::Trunks`] finds trunks that pass nothing and runs transit, [`comparison`] finds the peers that only other
+//! gateways reach, [`switchover::Relay`] handles single frames
 //! during a switchover, [`spof`] finds what would prevent a fail-over, [`coverage`] gives each VLAN its verdict,
 //! [`readiness`] says whether frames pass on a VLAN link, [`rebalance`] spreads the VLANs on request,
 //! and [`Timing`] holds the timers.
@@ -27,6 +28,7 @@
 pub mod announce;
 pub mod assignment;
 pub mod claims;
+pub mod comparison;
 pub mod coordinator;
 pub mod coverage;
 pub mod gateway;
@@ -35,6 +37,7 @@ mod host;
 mod lap;
 pub mod lease;
 pub mod member;
+mod onsets;
 pub mod paths;
 pub mod probing;
 pub mod readiness;

@@ -100,6 +100,8 @@ impl Timing {
     pub const PRECEDENCE: Duration = ms(100);
     /// The longest recent stall of the heartbeat thread is remembered this long.
     pub const STALL_MEMORY: Duration = ms(1000);
+    /// [`Self::report_hold`] on the default timers.
+    pub const REPORT_HOLD: Duration = ms(3000);
     /// How long a starting host waits for a peer before it joins shared LAGs anyway.
     pub const FIRST_PEER: Duration = ms(10_000);
     /// Equal frames within this window count as duplicates. A busy host delays a frame by less, and end hosts
@@ -196,6 +198,18 @@ impl Timing {
     /// are alive.
     pub fn underlay_lost(&self) -> Duration {
         self.gone + ms(50)
+    }
+
+    /// How long a host without its controller waits before it steps back, so that a sibling that has lost the same
+    /// controller is heard first.
+    pub fn step_back(&self) -> Duration {
+        ms(100) + self.slack / 4
+    }
+
+    /// How long a finding that rests on the members' reports must last. It exceeds the age of a fresh report, so that a
+    /// dead forwarder's last one cannot make its successor look like a duplicate.
+    pub fn report_hold(&self) -> Duration {
+        Self::REPORT_HOLD + self.slack
     }
 
     /// How long a host's underlay must be silent while that of a sibling answers. It exceeds the time by which two

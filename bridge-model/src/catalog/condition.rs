@@ -205,8 +205,8 @@ conditions! {
         effect: "Tunnels flap, because neighbours send to whichever device they heard last.",
         remedy: "Find the device by its MAC address on the switches, and give it or this host another IP address.";
     TunnelDown = "TUNNEL_DOWN", Error,
-        meaning: "BFD reports that another host or an external VTEP is unreachable.",
-        effect: "No traffic is sent to that peer or accepted from it, and the MACs learned behind it were flushed.",
+        meaning: "BFD or a router reports that another host or an external VTEP is unreachable.",
+        effect: "Frames for that peer are lost. With BFD, none are sent to it or accepted from it, and the MACs learned behind it were flushed.",
         remedy: "See `sluice tunnels NAME -o wide`. Check the underlay between the two, and that the peer is running with BFD on (`bfd`).",
         details: "If the cluster has lost contact with that host as well, only MEMBER_SILENT is reported, because the fault is not on this host.";
     TunnelNoRoute = "TUNNEL_NO_ROUTE", Error,
@@ -216,7 +216,8 @@ conditions! {
     NeighborUnresolved = "NEIGHBOR_UNRESOLVED", Error,
         meaning: "A next hop on the underlay does not answer ARP requests or neighbour solicitations.",
         effect: "Frames use another next hop if there is one. Otherwise they go to its last MAC until that expires, and are then dropped as `neighbor_unresolved`.",
-        remedy: "See `sluice underlay`. Check the cable, the VLAN of the link and the address of the next hop.";
+        remedy: "See `sluice underlay`. Check the cable, the VLAN of the link and the address of the next hop.",
+        details: "It is a warning for an external VTEP that no gateway reaches, while other peers are reached. `admin: down` on its tunnel silences it. See docs/operate/monitoring.md#peers.";
     FloodGroupUnknown = "FLOOD_GROUP_UNKNOWN", Error,
         meaning: "An external VTEP floods the frames of a bridge to a multicast group that this host has not joined for that bridge.",
         effect: "Its broadcasts, ARP requests included, are dropped as `group_unknown`. End hosts behind the VTEP cannot reach an end host here until that one transmits to them.",
@@ -477,6 +478,11 @@ conditions! {
         effect: "If a gateway crashes, its VLANs stop until it is back. They do move when its trunk fails, or when it is drained or stopped.",
         remedy: "Join the missing gateway, if there is one. Otherwise add a witness on a third machine: `sluice cluster token --join witness`.",
         details: "A witness forwards nothing and needs no DPDK. Without one, see `failoverWithoutWitness` in docs/operate/redundancy.md#two-gateways-without-a-witness.";
+    VtepsMissing = "VTEPS_MISSING", Warning,
+        meaning: "Another gateway reaches external VTEPs or hosts for these VLANs that this gateway does not.",
+        effect: "This gateway is no backup for the VLANs. If it forwards them, those peers are cut off, and a VLAN with no peer left moves to the other gateway.",
+        remedy: "Compare the gateways in `sluice tunnels`. Check this gateway's routes and underlay switch, and with EVPN its route targets.",
+        details: "See docs/design/peers.md.";
     SingleFailure = "SINGLE_FAILURE", Info,
         meaning: "A VLAN has a single point of failure: the loss of one host, one trunk, one arbiter or one network of the heartbeats would stop it.",
         effect: "None yet.",

@@ -91,9 +91,9 @@ events! {
         TunnelUp = "up",
         /// The tunnel's peer is declared down.
         TunnelDown = "down",
-        /// This host reaches no peer.
+        /// This host leaves its VLANs to other gateways, because of its underlay, its VTEPs or its controller.
         Isolated = "isolated",
-        /// This host reaches a peer again.
+        /// That has ended.
         Reconnected = "reconnected",
     }
     /// A change of designated forwarder (DF).

@@ -5,7 +5,7 @@ use std::io::Write;
 use proto::v1::next_hop::State as PathState;
 use proto::v1::peer::{Role, State};
 use proto::v1::tunnel_zone::Kind;
-use proto::v1::{Bfd, Counters, ListTunnelsRequest, ListTunnelsResponse, NextHop, Peer};
+use proto::v1::{Bfd, Counters, ListTunnelsRequest, ListTunnelsResponse, NextHop, Peer, PeerReach};
 
 use super::clear;
 use super::hosts::{self, Body, View};
@@ -72,13 +72,28 @@ fn table(peers: &[Peer], wide: bool) -> Table {
             "MACS",
         ]);
     }
+    headings.extend(["REACH", "OTHER GATEWAYS"]);
     let mut table = Table::new(&headings)
         .right(&[6, 9, 10, 13, 16, 17, 18, 19, 20])
-        .optional(&["LOCAL", "KIND", "BRIDGES", "NEXT HOP"]);
+        .optional(&["LOCAL", "KIND", "BRIDGES", "NEXT HOP", "RX", "TX", "MTU", "BFD"]);
     for peer in peers {
         table.row(cells(peer, wide));
     }
     table
+}
+
+/// Formats whether a host reaches a peer, with the evidence unless it does.
+fn reach(PeerReach { state, evidence, .. }: &PeerReach) -> String {
+    if state == "reached" || evidence.is_empty() {
+        state.clone()
+    } else {
+        format!("{state} ({evidence})")
+    }
+}
+
+fn other_gateways(peer: &Peer) -> String {
+    let all = peer.gateways.iter().map(|one| format!("{} {}", one.host, reach(one)));
+    all.collect::<Vec<_>>().join(", ")
 }
 
 fn cells(peer: &Peer, wide: bool) -> Vec<String> {
@@ -113,6 +128,7 @@ fn cells(peer: &Peer, wide: bool) -> Vec<String> {
             peer.mac_entries.to_string(),
         ]);
     }
+    cells.extend([peer.reach.as_ref().map(reach).unwrap_or_default(), other_gateways(peer)]);
     cells
 }
 
@@ -175,6 +191,20 @@ fn bridges(names: &[String], wide: bool) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn reach_column_gives_the_evidence_against_a_peer() {
+        let on = |host: &str, state: &str, evidence: &str| PeerReach {
+            host: host.to_owned(),
+            state: state.to_owned(),
+            evidence: evidence.to_owned(),
+        };
+        let gateways = vec![on("gw-b", "not-reached", "no-route"), on("gw-c", "not-reached", "")];
+        let peer = Peer { reach: Some(on("gw-a", "reached", "ping")), gateways, ..Peer::default() };
+
+        let cells = cells(&peer, false);
+        assert_eq!(cells[11..], ["reached", "gw-b not-reached (no-route), gw-c not-reached"]);
+    }
 
     #[test]
     fn next_hop_column_shows_the_paths_that_are_not_up() {

@@ -56,12 +56,23 @@ fn up() -> Peer {
         dropped_packets: 2,
         mac_entries: 17,
         rates: Some(Rates { received: 40.0, sent: 32.5, dropped: 0.0 }),
+        reach: Some(reach("gw-a", "reached", "bfd")),
+        gateways: vec![reach("gw-b", "reached", "")],
+    }
+}
+
+fn reach(host: &str, state: &str, evidence: &str) -> proto::v1::PeerReach {
+    proto::v1::PeerReach {
+        host: host.to_owned(),
+        state: state.to_owned(),
+        evidence: evidence.to_owned(),
     }
 }
 
 /// One peer in each state.
 pub(crate) fn peers() -> Vec<Peer> {
     let down = Peer {
+        reach: Some(reach("gw-a", "not-reached", "bfd-down")),
         name: "hosts/cn-2".to_owned(),
         port: "@cn-2".to_owned(),
         remote: "192.0.2.3".to_owned(),
@@ -82,6 +93,7 @@ pub(crate) fn peers() -> Vec<Peer> {
         ..up()
     };
     let external = Peer {
+        reach: Some(reach("gw-a", "unknown", "untested")),
         name: "tunnels/far".to_owned(),
         port: "@far".to_owned(),
         role: peer::Role::Foreign.into(),
@@ -98,6 +110,7 @@ pub(crate) fn peers() -> Vec<Peer> {
         ..up()
     };
     let lost = Peer {
+        reach: Some(reach("gw-a", "not-reached", "no-route")),
         name: "tunnels/gone".to_owned(),
         port: "@gone".to_owned(),
         remote: "198.51.100.7".to_owned(),

@@ -53,9 +53,9 @@ pub(crate) fn gather_evidence(
 
 fn member_report(host: &Name, report: Report) -> MemberReport {
     let lacks_vlans = report.lacks_vlans();
-    let Report { mut sightings, forwarded, trunks, resigned, .. } = report;
+    let Report { mut sightings, forwarded, trunks, resigned, peers, .. } = report;
     // Releases before 0.3.0 report only the number of forwarded VLANs, so their VLAN set is known only if that number
     // is 0.
     sightings.entry(host.clone()).or_insert_with(|| (forwarded == Some(0)).then(Vids::new));
-    MemberReport { sightings, trunks, resigned, lacks_vlans }
+    MemberReport { sightings, trunks, resigned, lacks_vlans, peers }
 }

@@ -48,6 +48,7 @@ use bridge_model::topology::Topology;
 use bridge_model::types::Name;
 use cluster_mac_sync::Registry;
 use cluster_raft::node::{NodeStatus, Proposed, Timing, Wall};
+use failover::comparison::PeerReport;
 use failover::coverage::{Coverage, Sightings, TrunkReports};
 use proto::failure::Failure;
 use proto::v1;
@@ -241,9 +242,14 @@ impl Cluster {
         self.shared.set_report(report);
     }
 
-    /// Sets [`Report::sightings`] and [`Report::trunks`].
-    pub fn report_sightings(&self, sightings: Sightings, trunks: TrunkReports) {
-        self.shared.set_sightings(sightings, trunks);
+    /// Sets [`Report::sightings`], [`Report::trunks`] and [`Report::peers`].
+    pub fn report_sightings(
+        &self,
+        sightings: Sightings,
+        trunks: TrunkReports,
+        peers: Option<Arc<PeerReport>>,
+    ) {
+        self.shared.set_sightings(sightings, trunks, peers);
     }
 
     /// This member's latest verdicts on the VLANs.

@@ -1,13 +1,16 @@
 //! The status reports that members exchange by gossip.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::assignment::Generation;
+use bridge_model::reach::Sign;
 use bridge_model::replicated::{LogVersion, NodeId};
 use bridge_model::topology::VlanSet;
 use bridge_model::types::{Name, Revision, VlanId};
 use failover::Vids;
+use failover::comparison::PeerReport;
 use failover::coverage::{LegState, Sightings, TrunkReport, TrunkReports};
 use failover::member::Failed;
 use failover::paths::notice::Secret;
@@ -52,6 +55,8 @@ pub struct Report {
     pub sightings: Sightings,
     /// The state of the host's trunks. Filled in by this crate; `None` before release 0.4.0.
     pub trunks: Option<TrunkReports>,
+    /// The state of the host's peers. Filled in by this crate; `None` without a trunk, and before release 0.6.0.
+    pub peers: Option<Arc<PeerReport>>,
     /// Whether the host has the condition `CONTROLLER_PROBLEM`.
     pub has_controller_problem: bool,
     /// Whether the `refused` revision affects none of the host's trunks and linked VLANs.
@@ -102,6 +107,7 @@ impl From<Report> for cluster::Report {
             findings: report.findings.map(|worst| cluster::Findings { worst }),
             sightings: report.sightings.into_iter().map(sighting_to_wire).collect(),
             trunks: report.trunks.as_ref().map(trunks_to_wire),
+            peers: report.peers.as_deref().map(peers_to_wire),
             has_controller_problem: report.has_controller_problem,
             resigned: report.resigned.iter().map(Name::to_string).collect(),
             runs_all_vlans: report.runs_all_vlans,
@@ -160,22 +166,64 @@ fn trunks_from_wire(wire: &cluster::TrunkReports) -> TrunkReports {
     trunks.collect()
 }
 
-fn sighting_to_wire((host, vids): (Name, Option<Vids>)) -> cluster::Sighting {
-    let forwarded =
-        vids.iter().flatten().map(|(gateway, vids)| (gateway.to_string(), bitmap(vids)));
-    cluster::Sighting {
-        host: host.to_string(),
-        is_known: vids.is_some(),
-        forwarded: forwarded.collect(),
+fn vids_to_wire<M: FromIterator<(String, Bytes)>>(vids: &Vids) -> M {
+    vids.iter().map(|(gateway, vids)| (gateway.to_string(), bitmap(vids))).collect()
+}
+
+fn vids_from_wire<'a>(wire: impl IntoIterator<Item = (&'a String, &'a Bytes)>) -> Vids {
+    let all = wire.into_iter();
+    all.filter_map(|(gateway, bytes)| Some((gateway.parse().ok()?, from_bitmap(bytes)))).collect()
+}
+
+fn peers_to_wire(report: &PeerReport) -> cluster::PeerReport {
+    let mut signs = BTreeMap::<String, cluster::peer_report::Names>::new();
+    for (peer, sign) in &report.signs {
+        signs.entry(sign.word().to_owned()).or_default().names.push(peer.to_string());
+    }
+    let served = report.served.iter().flat_map(|(gateway, classes)| {
+        classes.iter().map(move |(learned, vids)| cluster::peer_report::Served {
+            gateway: gateway.to_string(),
+            learned: *learned,
+            vids: bitmap(vids),
+        })
+    });
+    cluster::PeerReport {
+        signs: signs.into_iter().collect(),
+        lag_ms: report.lag.as_millis().try_into().unwrap_or(u32::MAX),
+        served: served.collect(),
+        behind: vids_to_wire(&report.behind),
+        withdrawn: vids_to_wire(&report.withdrawn),
     }
 }
 
+fn peers_from_wire(wire: &cluster::PeerReport) -> PeerReport {
+    let mut report = PeerReport {
+        lag: Duration::from_millis(wire.lag_ms.into()),
+        behind: vids_from_wire(&wire.behind),
+        withdrawn: vids_from_wire(&wire.withdrawn),
+        ..PeerReport::default()
+    };
+    for (word, peers) in &wire.signs {
+        let names = peers.names.iter().filter_map(|name| name.parse().ok());
+        report.signs.extend(names.map(|name| (name, Sign::from_word(word))));
+    }
+    for served in &wire.served {
+        if let Ok(gateway) = served.gateway.parse() {
+            let classes = report.served.entry(gateway).or_default();
+            classes.insert(served.learned, from_bitmap(&served.vids));
+        }
+    }
+    report
+}
+
+fn sighting_to_wire((host, vids): (Name, Option<Vids>)) -> cluster::Sighting {
+    let (is_known, forwarded) = (vids.is_some(), vids_to_wire(&vids.unwrap_or_default()));
+    cluster::Sighting { host: host.to_string(), is_known, forwarded }
+}
+
 fn sighting_from_wire(sighting: &cluster::Sighting) -> Option<(Name, Option<Vids>)> {
-    let forwarded = sighting
-        .forwarded
-        .iter()
-        .filter_map(|(gateway, bytes)| Some((gateway.parse().ok()?, from_bitmap(bytes))));
-    Some((sighting.host.parse().ok()?, sighting.is_known.then(|| forwarded.collect())))
+    let forwarded = sighting.is_known.then(|| vids_from_wire(&sighting.forwarded));
+    Some((sighting.host.parse().ok()?, forwarded))
 }
 
 impl From<cluster::Report> for Report {
@@ -201,6 +249,7 @@ impl From<cluster::Report> for Report {
             findings: report.findings.map(|findings| findings.worst),
             sightings: report.sightings.iter().filter_map(sighting_from_wire).collect(),
             trunks: report.trunks.as_ref().map(trunks_from_wire),
+            peers: report.peers.as_ref().map(peers_from_wire).map(Arc::new),
             has_controller_problem: report.has_controller_problem,
             resigned: report.resigned.iter().filter_map(|name| name.parse().ok()).collect(),
             runs_all_vlans: report.runs_all_vlans,
@@ -219,7 +268,17 @@ mod tests {
         let states = states.map(|((state, _), vid)| (state, VlanSet::from_iter([vid]))).collect();
         let trunk =
             TrunkReport { forwarded: VlanSet::all(), states, without_vteps: VlanSet::all() };
+        let vids = || Vids::from([("gw".parse().unwrap(), VlanId::all().step_by(7).collect())]);
+        let peers = PeerReport {
+            signs: Sign::ALL.map(|sign| (sign.word().parse().unwrap(), sign)).into(),
+            lag: Duration::from_secs(26),
+            served: [("gw".parse().unwrap(), [0, 3].map(|count| (count, VlanSet::all())).into())]
+                .into(),
+            behind: vids(),
+            withdrawn: vids(),
+        };
         let report = Report {
+            peers: Some(Arc::new(peers)),
             trunks: Some([("t".parse().unwrap(), trunk)].into()),
             has_controller_problem: true,
             version: "1.2".into(),

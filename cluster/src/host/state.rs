@@ -18,6 +18,7 @@ use cluster_raft::node::{NearlyFull, Node, NodeStatus, StateAt};
 use cluster_raft::store::Identity;
 use cluster_security::expiry::ClientCertificates;
 use cluster_security::reload::Material;
+use failover::comparison::PeerReport;
 use failover::coverage::{Coverage, Sightings, TrunkReports};
 use failover::member::Failed;
 use failover::paths::notice::Secret;
@@ -76,8 +77,8 @@ pub(crate) struct Shared {
     /// Notified when there may be updates for the FDB.
     pub(crate) mac_effects: watch::Sender<u64>,
     report: Mutex<Report>,
-    /// See [`Report::sightings`] and [`Report::trunks`].
-    sightings: Mutex<(Sightings, TrunkReports)>,
+    /// See [`Report::sightings`], [`Report::trunks`] and [`Report::peers`].
+    sightings: Mutex<(Sightings, TrunkReports, Option<Arc<PeerReport>>)>,
     pub(crate) coverage: Mutex<Arc<Coverage>>,
     /// See [`Report::failed`].
     failed: Mutex<(Generation, Failed)>,

@@ -1,6 +1,6 @@
-//! Tells the cluster which VLANs the workers forward, which links are ready, and which gateways this host can reach.
+//! Tells the cluster which VLANs the workers forward, which links are ready, and which peers this host reaches.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -12,15 +12,17 @@ use bridge_model::types::{InterfaceId, Name};
 use cluster::host::Cluster;
 use failover::Host;
 use failover::Vids;
-use failover::coverage::{DataPlane, FRESH, Sightings};
+use failover::comparison::{Comparison, Findings, Outcome, Sample};
+use failover::coverage::{Coverage, DataPlane, FRESH, Sightings};
+use failover::probing::Continuity;
 use failover::readiness::{Examiner, HostLinks};
 use failover::trunk_hosts;
 use wire::bfd::State;
 
 use crate::drivers::failover::LeaseKeeper;
-use crate::state::Shared;
 use crate::state::peers::{self, PeerState};
 use crate::state::workers::WorkerView;
+use crate::state::{Shared, SiteView};
 use crate::status::STALLED;
 use crate::status::vteps::stale_vnis;
 
@@ -32,22 +34,9 @@ const INTERVAL: Duration = Duration::from_millis(250);
 pub async fn report(cluster: Cluster, shared: Arc<Shared>, keeper: Arc<LeaseKeeper>) {
     let (_running, stopped) = mpsc::channel::<()>();
     let sampler = tokio::task::spawn_blocking(move || {
-        let (mut continuity, mut stale) = (BTreeMap::new(), Vec::new());
+        let mut sampler = Sampler::default();
         loop {
-            if let Some(mut observed) = shared.observed.try_lock_for(INTERVAL) {
-                observed.coverage = cluster.coverage();
-                continuity.clone_from(&observed.continuity);
-                let site = shared.site();
-                stale = stale_vnis(&site, &observed, shared.now())
-                    .map(|it| it.bridge.clone())
-                    .collect();
-            }
-            let (own, trunks) = with_data_plane(&shared, &keeper, |plane| {
-                let mut trunks = plane.trunks(&continuity, |slot| keeper.is_open(slot));
-                plane.mark_stale_vnis(&stale, &mut trunks);
-                (plane.forwarded_on(&trunks), trunks)
-            });
-            cluster.report_sightings(sightings(&cluster, &shared, &keeper, &own), trunks);
+            sampler.sample(&cluster, &shared, &keeper);
             if stopped.recv_timeout(INTERVAL) != Err(RecvTimeoutError::Timeout) {
                 break;
             }
@@ -57,9 +46,68 @@ pub async fn report(cluster: Cluster, shared: Arc<Shared>, keeper: Arc<LeaseKeep
     drop(sampler.await);
 }
 
+/// The comparison of peers, and the last readings of what another thread may have locked.
+#[derive(Default)]
+struct Sampler {
+    comparison: Comparison,
+    findings: Arc<Findings>,
+    continuity: BTreeMap<Name, Continuity>,
+    stale: Vec<Name>,
+    senders: BTreeSet<Name>,
+}
+
+impl Sampler {
+    fn sample(&mut self, cluster: &Cluster, shared: &Shared, keeper: &LeaseKeeper) {
+        let (site, coverage) = (shared.site(), cluster.coverage());
+        if let Some(mut observed) = shared.observed.try_lock_for(INTERVAL) {
+            (observed.coverage, observed.peers) =
+                (Arc::clone(&coverage), Arc::clone(&self.findings));
+            self.continuity.clone_from(&observed.continuity);
+            let stale = stale_vnis(&site, &observed, shared.now());
+            self.stale = stale.map(|it| it.bridge.clone()).collect();
+            self.senders = peers::senders(&site, &observed);
+        }
+        with_data_plane(shared, &site, keeper, |plane| {
+            let mut trunks = plane.trunks(&self.continuity, |slot| keeper.is_open(slot));
+            let own = plane.forwarded_on(&trunks);
+            let Outcome { findings, moves, report } = self.compare(shared, &site, &coverage, &own);
+            keeper.set_moves(moves);
+            plane.mark_stale_vnis(&self.stale, &mut trunks);
+            plane.mark_peers(&findings, &mut trunks);
+            self.findings = Arc::new(findings);
+            cluster.report_sightings(sightings(cluster, shared, keeper, &own), trunks, report);
+        });
+    }
+
+    fn compare(
+        &mut self,
+        shared: &Shared,
+        site: &SiteView,
+        coverage: &Coverage,
+        forwarded: &Vids,
+    ) -> Outcome {
+        let (host, seen, idle) =
+            (&site.view.host, shared.protocols.get(), shared.protocols.idle_hosts());
+        let in_use = seen.peers.iter().filter(|peer| !idle.contains(&peer.name));
+        let sample = Sample {
+            host,
+            site: &site.topology,
+            learned: &site.view.fabric,
+            is_controller_down: shared.fabric.is_down.load(Ordering::Relaxed),
+            signs: &peers::all_signs(shared, site, &seen, &self.senders),
+            lag: in_use.map(|peer| peer.lag).max().unwrap_or_default(),
+            forwarded,
+            reports: &coverage.evidence.peer_reports(host),
+        };
+        self.comparison.follow(shared.now(), sample)
+    }
+}
+
 /// The linked VLANs that the workers forward at this instant.
 pub(super) fn vlans(shared: &Shared, keeper: &LeaseKeeper) -> Vids {
-    with_data_plane(shared, keeper, |plane| plane.forwarded(|slot| keeper.is_open(slot)))
+    with_data_plane(shared, &shared.site(), keeper, |plane| {
+        plane.forwarded(|slot| keeper.is_open(slot))
+    })
 }
 
 /// The state of these VLAN links at this instant.
@@ -69,8 +117,9 @@ pub(super) fn examine_links(shared: &Shared, keeper: &LeaseKeeper, keys: &[LinkK
     let is_controller_down = shared.fabric.is_down.load(Ordering::Relaxed);
     let seen = shared.protocols.get();
     let continuity = &shared.observed.lock().continuity.clone();
-    let links = with_data_plane(shared, keeper, |plane| {
-        let is_up = |peer: &PeerTable| peers::state(plane.host.view, &seen, peer) == PeerState::Up;
+    let site = shared.site();
+    let links = with_data_plane(shared, &site, keeper, |plane| {
+        let is_up = |peer: &PeerTable| peers::state(&site, &seen, peer) == PeerState::Up;
         Examiner { plane, continuity, is_controller_down }.examine(
             keys,
             |slot| keeper.is_open(slot),
@@ -82,10 +131,10 @@ pub(super) fn examine_links(shared: &Shared, keeper: &LeaseKeeper, keys: &[LinkK
 
 fn with_data_plane<T>(
     shared: &Shared,
+    site: &SiteView,
     keeper: &LeaseKeeper,
     read: impl FnOnce(DataPlane<'_>) -> T,
 ) -> T {
-    let site = shared.site();
     let (failed_over, is_cut_off) = keeper.with_gateway(|gateway| {
         (gateway.failed_over(), gateway.is_cut_off() || gateway.is_underlay_silent())
     });

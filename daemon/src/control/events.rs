@@ -6,6 +6,7 @@ use bridge_model::compile::{HostView, Link};
 use bridge_model::text::Readable;
 use bridge_model::topology::{Kind, ObjectRef};
 use bridge_model::types::Name;
+use failover::gateway::StepBack;
 use protocols::lacp::{Hold, WhyNot};
 use rte_rs::LinkState;
 
@@ -15,6 +16,7 @@ use crate::state::SiteView;
 use crate::state::conditions::{Condition, Ended, Severity};
 use crate::state::events::{Detail, Event, EventType};
 use crate::state::interface::Interface;
+use crate::state::peers;
 use crate::state::protocols::diagnostic_text;
 use crate::state::takeovers::Takeover;
 use crate::status::HOST;
@@ -67,23 +69,40 @@ pub(super) fn report_event(report: &Report, site: &SiteView, view: &HostView) ->
         Report::PeerDown { name, diagnostic } => {
             // The peer may have been removed from the site in the meantime.
             site.tables.underlay.peers.iter().find(|peer| peer.name == *name)?;
+            let is_expected = peers::is_admin_down(&site.topology, name);
             let message = match diagnostic_text(*diagnostic) {
                 "" => "tunnel is down".to_owned(),
                 why => format!("tunnel is down: {why}"),
             };
-            Event::new(EventType::TunnelDown, peer(site, name), message).severity(Severity::Error)
+            Event::new(EventType::TunnelDown, peer(site, name), message).severity(if is_expected {
+                Severity::Info
+            } else {
+                Severity::Error
+            })
         }
         Report::PeerUp { name } if view.peers_down.contains(name) => {
             Event::new(EventType::TunnelUp, peer(site, name), "tunnel is up")
         }
-        Report::Uplink(Link::Up) => Event::new(
-            EventType::Reconnected,
-            HOST,
-            "this host reaches a peer on the underlay again",
-        ),
-        Report::Uplink(Link::Down) => {
-            Event::new(EventType::Isolated, HOST, "this host reaches no peer on the underlay")
-                .severity(Severity::Warning)
+        Report::Uplink(Link::Up, why) => {
+            let message = match why {
+                StepBack::Underlay | StepBack::Outdone => {
+                    "this host reaches a peer on the underlay again"
+                }
+                StepBack::LastResort => "this host can forward VLANs again",
+            };
+            Event::new(EventType::Reconnected, HOST, message)
+        }
+        Report::Uplink(Link::Down, why) => {
+            let message = match why {
+                StepBack::Underlay => "this host reaches no peer on the underlay",
+                StepBack::Outdone => {
+                    "this host reaches no peer for VLANs that another gateway can serve"
+                }
+                StepBack::LastResort => {
+                    "this host steps back: its controller is down, or it lacks VLANs of the site"
+                }
+            };
+            Event::new(EventType::Isolated, HOST, message).severity(Severity::Warning)
         }
         Report::Lag { name, link: Link::Up } => lag(EventType::LagUp, name, "LAG is up"),
         Report::Lag { name, link: Link::Down } => {

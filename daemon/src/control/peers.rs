@@ -42,7 +42,7 @@ pub(super) fn apply(report: Report, site: &SiteView, view: &mut HostView) -> boo
         | Report::AvoidedLinks { .. }
         | Report::PathMtu { .. }
         | Report::PeerRevision { .. }
-        | Report::Uplink(_)
+        | Report::Uplink(..)
         | Report::LagMember { .. } => false,
         Report::Conflict(conflict) => {
             let (link, address, mac) = (conflict.link, conflict.address, conflict.mac);
@@ -109,7 +109,7 @@ pub(super) fn flushes_for_lost_peers(reports: &[Report]) -> Vec<Scope> {
         | Report::Conflict(_)
         | Report::Lag { .. }
         | Report::LagMember { .. }
-        | Report::Uplink(_) => None,
+        | Report::Uplink(..) => None,
     });
     down.map(|name| Scope::Port(Name::of_peer(name))).collect()
 }

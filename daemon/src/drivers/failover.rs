@@ -13,6 +13,7 @@ use cluster::inbox::Inbox;
 use cluster::leases::{Command, DataPlane, HeartbeatThread};
 use failover::Host;
 use failover::claims::{Claim, Received, Run, Source};
+use failover::comparison::Moves;
 use failover::gateway::{DeadlineSlot, Effect, Event, Gateway, NEVER};
 use failover::member::{self, Report};
 use failover::probing;
@@ -37,6 +38,7 @@ pub struct LeaseKeeper {
     live: Arc<LiveState>,
     is_controller_down: Arc<AtomicBool>,
     lacks_vlans: AtomicBool,
+    is_outdone: AtomicBool,
     ticks_per_second: u64,
     /// Frame digests from the heartbeat thread, for the protocol thread.
     digests: Inbox<FrameDigest>,
@@ -69,6 +71,7 @@ impl LeaseKeeper {
             live,
             is_controller_down: Arc::clone(&shared.fabric.is_down),
             lacks_vlans: AtomicBool::new(false),
+            is_outdone: AtomicBool::new(false),
             ticks_per_second,
             digests: Inbox::default(),
             trunk_reports: Inbox::default(),
@@ -102,6 +105,18 @@ impl LeaseKeeper {
     /// Records whether the trunks in the tables lack VLANs that the site gives them.
     pub fn set_lacks_vlans(&self, lacks_vlans: bool) {
         self.lacks_vlans.store(lacks_vlans, Ordering::Relaxed);
+    }
+
+    /// Passes on what follows from the comparison of the gateways' peers.
+    pub fn set_moves(&self, moves: Moves) {
+        let is_outdone = !moves.successors.is_empty();
+        self.handle(Event::Compared(moves));
+        self.is_outdone.store(is_outdone, Ordering::Relaxed);
+    }
+
+    /// Whether the host may have to step back for a sibling that reaches its peers. Takes no lock.
+    pub fn is_outdone(&self) -> bool {
+        self.is_outdone.load(Ordering::Relaxed)
     }
 
     /// Registers the takeover thread, so that it can be woken.

@@ -40,6 +40,7 @@ use cluster::api::MemberRefusal;
 use cluster::inbox::Inbox;
 use cluster::security::expiry::Expiry;
 use failover::announce::RecentMacs;
+use failover::comparison::Findings;
 use failover::coverage::Coverage;
 use failover::probing::Continuity;
 use fwd::counters::{CounterSlots, ReleasedCounts, Snapshot};
@@ -137,6 +138,8 @@ pub struct Observed {
     pub cluster: ClusterView,
     /// The verdicts on the VLANs of the site.
     pub coverage: Arc<Coverage>,
+    /// The comparison of this host's peers with those of the gateways.
+    pub peers: Arc<Findings>,
     /// Records of this host's takeovers.
     pub convergence: Convergence,
     /// Certificates of this host that have expired or soon will.

@@ -200,7 +200,7 @@ impl<'a> CauseFinder<'a> {
 
     fn silent_underlay(&mut self) {
         let Some(cause) = self.find(Reason::UnderlaySilent, HOST) else { return };
-        let effects = [Reason::NeighborUnresolved, Reason::TunnelDown];
+        let effects = [Reason::NeighborUnresolved, Reason::TunnelDown, Reason::VtepsMissing];
         let present = self.present.iter().copied();
         let explained: Vec<_> = present.filter(|(reason, _)| effects.contains(reason)).collect();
         for (reason, object) in explained {
@@ -318,6 +318,9 @@ impl<'a> CauseFinder<'a> {
         let object = trunk.object().to_string();
         match leg.state {
             LegState::Missing => self.find(Reason::VlanMissing, &object),
+            LegState::CutOff => self.port(trunk).or_else(|| self.underlay()).or_else(|| {
+                self.find(Reason::VtepsMissing, &format!("gatewayBridges/{}", trunk.bridge))
+            }),
             LegState::Blocked => self.find_any(&[Reason::LoopCut, Reason::GuardShut], &object),
             // A gateway without an underlay stops forwarding on its trunks.
             _ => self.port(trunk).or_else(|| self.underlay()),
@@ -334,6 +337,7 @@ impl<'a> CauseFinder<'a> {
                 own.or_else(|| one.legs.iter().find_map(|leg| self.silent(&leg.host)))
             }));
             let object = format!("gatewayBridges/{}", first.gateway);
+            self.explain(Reason::VtepsMissing, &object, self.underlay());
             self.explain(Reason::VlansWaiting, &object, cause.clone());
             let cause = self.find(Reason::VlansWaiting, &object).or(cause);
             self.explain(

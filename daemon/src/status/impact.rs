@@ -1,36 +1,45 @@
 //! Applies the [rule of host health](Impact) to the conditions.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
+use bridge_model::reach::Sign;
 use bridge_model::topology::Kind;
 use bridge_model::types::Name;
 use failover::Host;
+use failover::comparison::Findings;
 use failover::coverage::{Coverage, Impact, Reachability, Subject};
 
 use super::overlay;
 use crate::state::conditions::{Condition, Reason, Severity};
 use crate::state::ports::{PortState, PortView};
+use crate::state::protocols::ProtocolView;
 use crate::state::{SiteView, peers};
 
 const OF_A_PATH: [Reason; 3] =
     [Reason::TunnelDown, Reason::TunnelNoRoute, Reason::NeighborUnresolved];
 
+/// What the host knows of VLANs, members and peers.
+#[derive(Clone, Copy)]
+pub(super) struct Known<'a> {
+    pub(super) coverage: &'a Coverage,
+    /// See [`Reachability::isolated`].
+    pub(super) isolated: &'a [Name],
+    pub(super) findings: &'a Findings,
+    pub(super) seen: &'a ProtocolView,
+}
+
 /// Sets the severity of each error, and the host that it follows from.
-pub(super) fn grade(
-    site: &SiteView,
-    coverage: &Coverage,
-    isolated: &[Name],
-    conditions: &mut [Condition],
-) {
+pub(super) fn grade(site: &SiteView, known: Known<'_>, conditions: &mut [Condition]) {
+    let Known { coverage, isolated, findings, seen } = known;
     if conditions.iter().all(|one| one.severity < Severity::Error) {
         return;
     }
-    let by_object = unreachable_peers(site, conditions);
+    let by_object = unreachable_peers(site, seen);
     let unreachable: Vec<&Name> = by_object.values().flatten().copied().collect();
     let serves =
         |port: &PortView| port.kind == Kind::AccessPort && port.state == PortState::Forwarding;
     let has_open_port = site.ports.iter().any(serves);
-    let known = Reachability { isolated, unreachable: &unreachable, has_open_port };
+    let known = Reachability { isolated, unreachable: &unreachable, has_open_port, findings };
     let impact = Impact::new(Host { topology: &site.topology, view: &site.view }, coverage, known);
     for one in conditions.iter_mut().filter(|one| one.severity == Severity::Error) {
         let (collection, name) = one.object.split_once('/').unwrap_or_default();
@@ -79,20 +88,18 @@ fn spares_interface(site: &SiteView, impact: &Impact<'_>, interface: &str) -> bo
         .unwrap_or(false)
 }
 
-/// Returns the peers to which no path works, by the objects of their tunnels and next hops.
+/// Returns the peers that are not reached, by the objects of their tunnels and next hops.
 fn unreachable_peers<'a>(
     site: &'a SiteView,
-    conditions: &[Condition],
+    seen: &ProtocolView,
 ) -> BTreeMap<String, Vec<&'a Name>> {
-    let faulty = conditions.iter().filter(|one| OF_A_PATH.contains(&one.reason));
-    let faulty: BTreeSet<&String> = faulty.map(|one| &one.object).collect();
     let mut found = BTreeMap::<_, Vec<_>>::new();
-    for peer in site.tables.underlay.peers.iter().filter(|_| !faulty.is_empty()) {
-        let tunnel = peers::object(&site.topology, &peer.name).to_string();
-        let hops = peer.paths.iter().filter_map(|path| overlay::next_hop_object(site, path));
-        let hops: Vec<String> = hops.collect();
-        if faulty.contains(&tunnel) || hops.iter().all(|hop| faulty.contains(hop)) {
-            for object in hops.into_iter().chain([tunnel]) {
+    for peer in &site.tables.underlay.peers {
+        let sign = peers::underlay_sign(site, seen, peer);
+        if sign.is_lost() && sign != Sign::AdminDown {
+            let tunnel = peers::object(&site.topology, &peer.name).to_string();
+            let hops = peer.paths.iter().filter_map(|path| overlay::next_hop_object(site, path));
+            for object in hops.chain([tunnel]) {
                 found.entry(object).or_default().push(&peer.name);
             }
         }
@@ -102,8 +109,12 @@ fn unreachable_peers<'a>(
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use bridge_model::topology::VlanSet;
+    use bridge_model::types::MacAddr;
     use failover::coverage::{Leg, LegState, VlanState, VlanVerdict};
+    use protocols::underlay::{NeighborState, NeighborView};
 
     use super::*;
     use crate::state::testing;
@@ -127,6 +138,37 @@ trunks: [{name: t-gw-a, gatewayBridge: gw, host: gw-a, interface: eth1}]
     /// Returns the severity that gw-a gives all of `raised`, with these legs on itself and on gw-b.
     #[track_caller]
     fn graded(legs: [(LegState, bool); 2], raised: &[(Reason, &str)]) -> Severity {
+        graded_with(legs, raised, &Findings::default())
+    }
+
+    /// Grades `list` on gw-a, whose tunnels are down and whose next hops are silent as the conditions say.
+    fn grade_on_gw_a(coverage: &Coverage, findings: &Findings, list: &mut [Condition]) {
+        let mut site = SiteView::clone(&testing::shared(SITE, &["up0", "up1", "eth1"]).site());
+        let is_raised = |object: String| list.iter().any(|one| one.object == object);
+        let mut seen = ProtocolView::default();
+        for peer in &site.tables.underlay.peers {
+            if is_raised(peers::object(&site.topology, &peer.name).to_string()) {
+                site.view.peers_down.insert(peer.name.clone());
+            }
+            seen.neighbors.extend(peer.paths.iter().map(|path| NeighborView {
+                link: path.link,
+                ip: path.next_hop,
+                state: NeighborState::Reachable,
+                mac: Some(MacAddr::ZERO),
+                since: Duration::ZERO,
+                is_silent: overlay::next_hop_object(&site, path).is_some_and(is_raised),
+            }));
+        }
+        seen.neighbors.sort_by_key(|one| (one.link, one.ip));
+        grade(&site, Known { coverage, isolated: &[], findings, seen: &seen }, list);
+    }
+
+    #[track_caller]
+    fn graded_with(
+        legs: [(LegState, bool); 2],
+        raised: &[(Reason, &str)],
+        findings: &Findings,
+    ) -> Severity {
         let leg = |((state, forwards), host): (_, &str)| Leg {
             host: host.parse().unwrap(),
             trunk: format!("t-{host}").parse().unwrap(),
@@ -150,11 +192,10 @@ trunks: [{name: t-gw-a, gatewayBridge: gw, host: gw-a, interface: eth1}]
             risk: None,
         }];
         let coverage = &Coverage { verdicts, ..Coverage::default() };
-        let site = &testing::shared(SITE, &["up0", "up1", "eth1"]).site();
         let mut list: Vec<_> =
             raised.iter().map(|(reason, object)| Condition::new(*reason, *object, "")).collect();
 
-        grade(site, coverage, &[], &mut list);
+        grade_on_gw_a(coverage, findings, &mut list);
 
         assert!(list.iter().all(|one| one.severity == list[0].severity), "{list:?}");
         list[0].severity
@@ -183,10 +224,19 @@ trunks: [{name: t-gw-a, gatewayBridge: gw, host: gw-a, interface: eth1}]
 
     #[test]
     fn dead_host_without_port_or_trunk_fails_no_other() {
-        let site = &testing::shared(SITE, &["up0", "up1", "eth1"]).site();
         let mut list = [Condition::new(Reason::TunnelDown, "hosts/gw-b", "")];
-        grade(site, &Coverage::default(), &[], &mut list);
+        grade_on_gw_a(&Coverage::default(), &Findings::default(), &mut list);
         assert_eq!(list[0].severity, Severity::Warning);
+    }
+
+    #[test]
+    fn lost_vtep_is_an_error_only_if_another_gateway_reaches_it_or_no_peer_is_left() {
+        let vtep = [(Reason::TunnelDown, "tunnels/far")];
+        let mut findings = Findings { has_far_peer: true, ..Findings::default() };
+        assert_eq!(graded_with([FORWARDS, STANDS_BY], &vtep, &findings), Severity::Warning);
+        findings.missed.insert("far".parse().unwrap(), "gw-b".parse().unwrap());
+        assert_eq!(graded_with([FORWARDS, STANDS_BY], &vtep, &findings), Severity::Error);
+        assert_eq!(graded_with([STANDS_BY, FORWARDS], &vtep, &findings), Severity::Warning);
     }
 
     #[test]

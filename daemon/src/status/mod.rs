@@ -99,6 +99,7 @@ fn collect(shared: &Shared, site: &SiteView, now: Duration, scope: Scope) -> Vec
         workers(shared, site, now, &mut list);
         site::unmonitored(site, &mut list);
         overlay::conditions(shared, site, &dead, now, &mut list);
+        overlay::missing_vteps(&observed.peers, &mut list);
     }
     vteps::conditions(site, &observed, now, &mut list);
     lags::conditions(shared, site, &dead, &mut list);
@@ -111,7 +112,7 @@ fn collect(shared: &Shared, site: &SiteView, now: Duration, scope: Scope) -> Vec
     list.extend(observed.reuse.iter().cloned());
     overload(&observed, &mut list);
     let left_out = lags::all_left_out(shared, site);
-    let coverage = &observed.coverage.clone();
+    let (coverage, findings) = (&observed.coverage.clone(), &observed.peers.clone());
     let isolated = &[&observed.cluster.isolated[..], &observed.cluster.silent].concat();
     causes::fold(
         &mut list,
@@ -124,7 +125,11 @@ fn collect(shared: &Shared, site: &SiteView, now: Duration, scope: Scope) -> Vec
         vteps::mismatches(shared, site, now, &mut list);
     }
     list.extend(shared.fabric.conditions.lock().iter().cloned());
-    impact::grade(site, coverage, isolated, &mut list);
+    impact::grade(
+        site,
+        impact::Known { coverage, isolated, findings, seen: &shared.protocols.get() },
+        &mut list,
+    );
     list
 }
 
@@ -309,6 +314,7 @@ fn notes(site: &SiteView, observed: &Observed, list: &mut Vec<Condition>) {
                 (Reason::PortWaiting, format!("hosts/{host}/{interface}"))
             }
             Note::NoUnderlay { host, .. } => (Reason::UnderlayMissing, format!("hosts/{host}")),
+            Note::NoRoute { peer, .. } if is_resting(site, peer) => continue,
             Note::NoRoute { peer, .. } => (Reason::TunnelNoRoute, peer.to_string()),
             Note::NoVni { bridge, .. }
             | Note::NotBound { bridge, .. }
@@ -325,6 +331,10 @@ fn notes(site: &SiteView, observed: &Observed, list: &mut Vec<Condition>) {
         let remedy = remedy(note, site).map(str::to_owned);
         list.push(Condition { remedy, ..Condition::new(reason, object, text) });
     }
+}
+
+fn is_resting(site: &SiteView, peer: &ObjectRef) -> bool {
+    site.topology.tunnels.get(peer.id.as_str()).is_some_and(|tunnel| !tunnel.admin.is_up())
 }
 
 /// Returns a specific remedy for a note whose reason has several causes.

@@ -5,8 +5,10 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use bridge_model::compile::{BridgePortRoute, PathTable, PeerTable};
+use bridge_model::reach::Sign;
 use bridge_model::text::abridge;
 use bridge_model::types::Name;
+use failover::comparison::Findings;
 use protocols::underlay::{Hops, NeighborState, NeighborView, PathView};
 
 use super::{HOST, lags};
@@ -25,7 +27,7 @@ const TTL_HINT: &str =
     "; if it runs FRR behind more than one router, lower `minimum-ttl` of its BFD peer";
 
 /// Adds the conditions of peers and their paths. Omits the lack of response from `dead` hosts, which is reported
-/// elsewhere.
+/// elsewhere, and from tunnels that are set down.
 pub(super) fn conditions(
     shared: &Shared,
     site: &SiteView,
@@ -34,7 +36,10 @@ pub(super) fn conditions(
     list: &mut Vec<Condition>,
 ) {
     let seen = shared.protocols.get();
+    let resting = site.topology.tunnels.values().filter(|tunnel| !tunnel.admin.is_up());
+    let dead = &resting.map(|tunnel| &tunnel.name).chain(dead.iter().copied()).collect();
     down(site, dead, &seen, list);
+    unreachable(site, dead, &seen, list);
     unresolved(site, dead, &seen, now, list);
     conflicts(&seen, list);
     lost_paths(site, dead, &seen, list);
@@ -102,6 +107,51 @@ fn down(site: &SiteView, dead: &BTreeSet<&Name>, seen: &ProtocolView, list: &mut
     }
 }
 
+/// Adds conditions for the peers to which a router has no way.
+fn unreachable(
+    site: &SiteView,
+    dead: &BTreeSet<&Name>,
+    seen: &ProtocolView,
+    list: &mut Vec<Condition>,
+) {
+    for peer in site.tables.underlay.peers.iter().filter(|peer| !dead.contains(&peer.name)) {
+        if peers::underlay_sign(site, seen, peer) == Sign::Unreachable {
+            let object = peers::object(&site.topology, &peer.name).to_string();
+            let message = format!("a router reports {} as unreachable", peer.remote);
+            let remedy = Some(remedy_for_absence(site, peer));
+            list.push(Condition { remedy, ..Condition::new(Reason::TunnelDown, object, message) });
+        }
+    }
+}
+
+fn remedy_for_absence(site: &SiteView, peer: &PeerTable) -> String {
+    let PeerTable { name, remote, .. } = peer;
+    let check = format!("Check that {name} is on, and has the address {remote} on the underlay.");
+    if site.topology.tunnels.contains_key(name) {
+        format!("{check} For maintenance, run `sluice set tunnels/{name} admin=down`.")
+    } else {
+        check
+    }
+}
+
+/// Adds a condition for each gateway bridge on which a sibling has peers that this host lacks.
+pub(super) fn missing_vteps(findings: &Findings, list: &mut Vec<Condition>) {
+    for (gateway, vids) in &findings.lacking {
+        let what = match findings.missed.values().next() {
+            Some(sibling) => format!(
+                "{sibling} reaches {}, and this host does not",
+                abridge(findings.missed.keys(), 3)
+            ),
+            None => {
+                "the controller names more VTEPs to another gateway than to this host".to_owned()
+            }
+        };
+        let noun = if vids.len() == 1 { "VLAN" } else { "VLANs" };
+        let object = format!("gatewayBridges/{gateway}");
+        list.push(Condition::new(Reason::VtepsMissing, object, format!("{what}: {noun} {vids}")));
+    }
+}
+
 fn is_silent(neighbor: &NeighborView, now: Duration) -> bool {
     let is_overdue = now.saturating_sub(neighbor.since) >= FIRST_ANSWER;
     neighbor.is_silent || neighbor.state == NeighborState::Incomplete && is_overdue
@@ -128,6 +178,8 @@ fn unresolved(
             *cut_off += usize::from(is_cut_off);
         }
     }
+    let by_address: BTreeMap<IpAddr, &PeerTable> =
+        site.tables.underlay.peers.iter().map(|peer| (peer.remote, peer)).collect();
     for (path, (users, cut_off)) in used {
         let neighbor = seen.neighbor(path.link, path.next_hop);
         if !neighbor.is_some_and(|neighbor| is_silent(neighbor, now)) {
@@ -138,13 +190,19 @@ fn unresolved(
             IpAddr::V4(_) => "ARP requests",
             IpAddr::V6(_) => "neighbour solicitations",
         };
-        let message = format!(
-            "{} does not answer {requests} on {link}; tunnels that use it: {users}, without another \
-             path: {cut_off}",
-            path.next_hop
-        );
+        let (address, peer) = (path.next_hop, by_address.get(&path.next_hop));
+        let message = match peer {
+            Some(peer) => format!("{} ({address}) does not answer {requests} on {link}", peer.name),
+            None => format!(
+                "{address} does not answer {requests} on {link}; tunnels that use it: {users}, without another path: {cut_off}"
+            ),
+        };
         let Some(object) = next_hop_object(site, path) else { continue };
-        list.push(Condition::new(Reason::NeighborUnresolved, object, message));
+        let remedy = peer.map(|peer| remedy_for_absence(site, peer));
+        list.push(Condition {
+            remedy,
+            ..Condition::new(Reason::NeighborUnresolved, object, message)
+        });
     }
 }
 

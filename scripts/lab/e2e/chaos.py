@@ -123,9 +123,9 @@ class Chaos:
             raise LabError("traffic does not return")
         self._dwell()
 
-    def expect_traffic_except(self, pathless):
-        """For a fault that leaves some streams without any path."""
-        self.judge.pathless = pathless
+    def expect_traffic_except(self, pathless, is_visible=False):
+        """For a fault that leaves some streams without any path. If it `is_visible`, their VLANs must not be said to pass."""
+        self.judge.pathless = () if is_visible else pathless
         self.expect_traffic_or_alarm()
         if not wait_until(lambda: set(self.rack.down()) <= pathless, PATIENCE, 0.2):
             raise LabError("traffic that has a path does not return")

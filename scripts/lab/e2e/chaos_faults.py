@@ -277,12 +277,12 @@ def missing_vlan(chaos):
 
 @fault(1, _ONE_SWITCH)
 def vtep_reboot(chaos):
-    """Without BFD, no verdict can know of it. At times the forwarder changes meanwhile, which the VTEP misses."""
+    """At times the forwarder changes meanwhile, which the VTEP misses."""
     rack = chaos.rack
     name = rack.forwarders()[TENANT]
     chaos.note("the VTEP is off")
     rack.fabric.set_link(rack.vtep.leg.name, up=False)
-    chaos.expect_traffic_except({way for way in rack.streams.ways if TENANT in way.split()})
+    chaos.expect_traffic_except({way for way in rack.streams.ways if TENANT in way.split()}, is_visible=True)
     if chaos.chance(0.5):
         chaos.note(f"{name} is drained and returns")
         rack.change(sibling(name), "drain", name)

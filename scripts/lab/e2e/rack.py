@@ -30,7 +30,7 @@ HOLD_SECONDS = 2.0  # the hold time of claims on the rack's timers
 _FIRST_SILENT = 128  # station numbers below it belong to streams
 _SILENT_SECONDS = 180  # leaves a fault two minutes of the ageing time
 _NOT_REDUNDANT = {"SINGLE_FAILURE", "NO_FAILOVER", "MEMBER_SILENT", "FORWARDING_ALONE", "DRAINED", "LAG_MEMBER_OUT",
-                  "LINK_DOWN", "TUNNEL_DOWN", "TUNNEL_NO_ROUTE", "NEIGHBOR_UNRESOLVED", "LEASE_LOST"}
+                  "LINK_DOWN", "TUNNEL_DOWN", "TUNNEL_NO_ROUTE", "NEIGHBOR_UNRESOLVED", "LEASE_LOST", "VTEPS_MISSING"}
 
 
 def sibling(name):

@@ -320,6 +320,12 @@ impl Claims {
         self.segments.keys().any(|segment| self.is_shared(segment))
     }
 
+    /// Whether `host` has a trunk on a segment on which this host has one.
+    pub(crate) fn is_sibling(&self, host: &Name) -> bool {
+        let mut layouts = self.segments.values().map(|segment| &segment.layout);
+        layouts.any(|layout| !layout.trunks.is_empty() && layout.siblings.contains_key(host))
+    }
+
     fn is_shared(&self, segment: &Name) -> bool {
         self.segments.get(segment).is_some_and(|segment| !segment.layout.shared.is_empty())
     }

@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 
 use bridge_model::compile::{Class, FailedOver, FidTable, Link, Tables, TaggedClasses};
-use bridge_model::topology::{ControlPlane, GatewayBridge, RedundancyMode, TrunkPort, VlanSet};
+use bridge_model::topology::{RedundancyMode, TrunkPort, VlanSet};
 use bridge_model::types::{InterfaceId, Name};
 
+use super::leg::mark;
 use super::{LegState, TrunkReport, TrunkReports};
+use crate::comparison::Findings;
 use crate::gateway::DeadlineSlot;
 use crate::host::{Host, is_connected};
 use crate::probing::Continuity;
@@ -66,20 +68,27 @@ impl DataPlane<'_> {
             let open = working.find(|id| is_open(&self.deadline_slot(trunk, *id)));
             let forwarded = open.map(|id| running.bridged(gateway, id)).unwrap_or_default();
             let mut states = self.states(trunk, continuity.get(&trunk.name));
-            let vids = |test: &dyn Fn(&Name) -> bool| {
-                let links = topology.links_of(gateway).filter(|link| test(&link.bridge));
-                links.map(|link| link.key.vid).collect()
-            };
             if has_lost_underlay {
-                states.insert(LegState::NoUnderlay, vids(&|bridge| self.has_vni(bridge)));
-            } else if !view.peers_down.is_empty() {
-                states.insert(LegState::NoTunnel, vids(&|bridge| self.has_lost_peers(bridge)));
+                let links = topology.links_of(gateway).filter(|link| self.has_vni(&link.bridge));
+                states.insert(LegState::NoUnderlay, links.map(|link| link.key.vid).collect());
             }
             states.retain(|_, vids| !vids.is_empty());
-            let without_vteps = self.without_vteps(gateway);
-            reports.insert(trunk.name.clone(), TrunkReport { forwarded, states, without_vteps });
+            let report = TrunkReport { forwarded, states, ..TrunkReport::default() };
+            reports.insert(trunk.name.clone(), report);
         }
         reports
+    }
+
+    /// Adds to the reports what the comparison has found of the VLANs' peers.
+    pub fn mark_peers(self, findings: &Findings, trunks: &mut TrunkReports) {
+        let site = self.host.topology;
+        mark(site, trunks, LegState::NoTunnel, &findings.gone);
+        mark(site, trunks, LegState::Lacking, &findings.lacking);
+        mark(site, trunks, LegState::CutOff, &findings.cut_off);
+        for (name, report) in trunks {
+            let bare = site.trunks.get(name).and_then(|it| findings.bare.get(&it.gateway_bridge));
+            report.without_vteps = bare.cloned().unwrap_or_default();
+        }
     }
 
     /// Adds to the reports that a VTEP still sends the former VNI of these `bridges`.
@@ -117,31 +126,6 @@ impl DataPlane<'_> {
             states.insert(LegState::Blocked, linked);
         }
         states
-    }
-
-    fn without_vteps(self, gateway: &Name) -> VlanSet {
-        let (Host { topology, view }, index) = (self.host, self.host.topology.index());
-        let mut zones =
-            index.zones_of_host(&view.host).filter_map(|it| topology.tunnel_zones.get(it));
-        let transits = topology.gateway_bridges.get(gateway).is_some_and(GatewayBridge::transits);
-        if transits || zones.all(|zone| zone.control_plane == ControlPlane::None) {
-            return VlanSet::default();
-        }
-        let leads_on = |bridge: &Name| {
-            view.fabric.peer_vnis.contains_key(bridge) || index.attachment_count(bridge) > 1
-        };
-        let links = topology.links_of(gateway).filter(|link| leads_on(&link.bridge));
-        topology.linked_vids(gateway).difference(&links.map(|link| link.key.vid).collect())
-    }
-
-    /// Whether all that a bridge's one VLAN leads to is behind tunnels that BFD has found down.
-    fn has_lost_peers(self, bridge: &Name) -> bool {
-        let (index, view) = (self.host.topology.index(), self.host.view);
-        let mut peers = index.port_hosts(bridge).chain(index.tunnels_of_bridge(bridge)).peekable();
-        peers.peek().is_some()
-            && peers.all(|peer| view.peers_down.contains(peer))
-            && !view.fabric.peer_vnis.contains_key(bridge)
-            && index.links_of_bridge(bridge).nth(1).is_none()
     }
 
     pub(crate) fn working_interfaces(self, trunk: &TrunkPort) -> Vec<InterfaceId> {

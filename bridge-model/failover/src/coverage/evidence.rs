@@ -1,12 +1,14 @@
 //! Combines the members' reports into the known forwarding state of each host with a trunk.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bridge_model::replicated::{Cause, Replicated};
 use bridge_model::topology::TrunkPort;
 use bridge_model::types::Name;
 
 use super::TrunkReports;
+use crate::comparison::PeerReport;
 use crate::host::trunk_hosts;
 use crate::member::Overview;
 use crate::spof;
@@ -28,6 +30,8 @@ pub struct MemberReport {
     pub resigned: BTreeSet<Name>,
     /// Whether the host's tables may lack VLANs that the site gives its trunks.
     pub lacks_vlans: bool,
+    /// `None` from a host without a trunk, and before release 0.6.0.
+    pub peers: Option<Arc<PeerReport>>,
 }
 
 /// The member that gathers the evidence.
@@ -97,6 +101,12 @@ impl Evidence {
         let silent_voters = hubs().map(|member| member.name.clone());
         let silent_voters = silent_voters.filter(|name| !reports.contains_key(name)).collect();
         Self { forwarding, unknown, fenced, reports, lease_risk, silent_voters }
+    }
+
+    /// The fresh reports on their peers of the gateways other than `host`.
+    pub fn peer_reports(&self, host: &Name) -> BTreeMap<Name, Arc<PeerReport>> {
+        let others = self.reports.iter().filter(|(name, _)| *name != host);
+        others.filter_map(|(name, report)| Some((name.clone(), report.peers.clone()?))).collect()
     }
 }
 

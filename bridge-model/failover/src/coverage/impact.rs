@@ -6,6 +6,7 @@ use bridge_model::catalog::condition::Reason;
 use bridge_model::types::Name;
 
 use super::{Coverage, Leg, LegState, VlanState, VlanVerdict};
+use crate::comparison::Findings;
 use crate::host::Host;
 use crate::host::trunk_hosts;
 
@@ -31,6 +32,7 @@ pub struct Impact<'a> {
     is_idle: bool,
     /// Some underlay link reaches every peer that is needed and works.
     has_other_link: bool,
+    findings: &'a Findings,
 }
 
 /// A host's knowledge of its peers and ports, beyond the verdicts.
@@ -42,6 +44,7 @@ pub struct Reachability<'a> {
     pub unreachable: &'a [&'a Name],
     /// Some access port of the host is forwarding.
     pub has_open_port: bool,
+    pub findings: &'a Findings,
 }
 
 impl<'a> Impact<'a> {
@@ -49,7 +52,9 @@ impl<'a> Impact<'a> {
         let (here, verdicts) = (&host.view.host, coverage.verdicts.iter());
         let cut_off = verdicts.flat_map(|one| one.hosts(|leg| leg.state == LegState::NoUnderlay));
         let cut_off = cut_off.chain(known.isolated).chain(&coverage.evidence.fenced).collect();
-        let mut impact = Self { host, coverage, cut_off, is_idle: false, has_other_link: false };
+        let findings = known.findings;
+        let mut impact =
+            Self { host, coverage, cut_off, is_idle: false, has_other_link: false, findings };
         impact.is_idle = !known.has_open_port
             && !impact.carries_vlans(here)
             && impact.can_lose(|leg| leg.host == *here);
@@ -95,7 +100,22 @@ impl<'a> Impact<'a> {
 
     /// Whether the loss of these peers costs frames, for all that is known by a fault here.
     fn misses_any(&self, peers: &[&Name]) -> bool {
-        peers.iter().any(|peer| !self.is_at_fault(peer) && !self.is_unneeded(peer))
+        peers
+            .iter()
+            .any(|peer| !self.is_at_fault(peer) && !self.is_off(peer) && !self.is_unneeded(peer))
+    }
+
+    /// Whether no gateway reaches `peer`, while this host's frames can go elsewhere. Only a gateway can say that of a
+    /// host, and not of another gateway.
+    fn is_off(&self, peer: &Name) -> bool {
+        let Host { topology, view } = self.host;
+        let is_below = || {
+            let gateways = trunk_hosts(topology);
+            gateways.contains(&view.host) && !gateways.contains(peer)
+        };
+        (!topology.hosts.contains_key(peer) || is_below())
+            && !self.findings.missed.contains_key(peer)
+            && self.findings.has_far_peer
     }
 
     /// Whether some VLAN has a leg that satisfies `is_lost`, and each of them can do without those legs.

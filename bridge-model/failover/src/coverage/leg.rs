@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use bridge_model::topology::VlanSet;
+use bridge_model::topology::{Topology, VlanSet};
 use bridge_model::types::{Name, VlanId};
+
+use crate::vids::Vids;
 
 /// The state of one VLAN on one leg. If several apply, the first counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -19,14 +21,18 @@ pub enum LegState {
     Silent,
     Missing,
     TreeBlocked,
+    /// The host reaches none of the VLAN's far peers, and a sibling does.
+    CutOff,
     /// The tree is about to open a port that some end hosts may need.
     Converging,
     Doubtful,
     /// The host takes no VLAN over, but may go on forwarding as a last resort.
     Resigned,
+    /// A sibling reaches a peer of the VLAN that the host does not.
+    Lacking,
     /// An external VTEP still sends the VNI that the VLAN's bridge had before.
     StaleVni,
-    /// BFD is down with every peer that the VLAN leads to. Those peers may just be off.
+    /// The host reaches no peer that the VLAN leads to. Those peers may just be off.
     NoTunnel,
     /// The tree has opened both ends of a pseudowire, which is therefore the path between the switches.
     Interconnecting,
@@ -39,15 +45,17 @@ pub enum LegState {
 
 impl LegState {
     /// The states that members report, each with its word on the wire.
-    pub const REPORTED: [(Self, &'static str); 13] = [
+    pub const REPORTED: [(Self, &'static str); 15] = [
         (Self::Blocked, "blocked"),
         (Self::NoUnderlay, "no-underlay"),
         (Self::Down, "down"),
         (Self::Silent, "silent"),
         (Self::Missing, "missing"),
         (Self::TreeBlocked, "tree-blocked"),
+        (Self::CutOff, "cut-off"),
         (Self::Converging, "converging"),
         (Self::Doubtful, "doubtful"),
+        (Self::Lacking, "lacking"),
         (Self::StaleVni, "stale-vni"),
         (Self::NoTunnel, "no-tunnel"),
         (Self::Interconnecting, "interconnecting"),
@@ -70,7 +78,7 @@ impl LegState {
 
     /// Whether frames are lost even if the tables forward them.
     pub const fn loses_frames(self) -> bool {
-        matches!(self, Self::Down | Self::Silent | Self::Missing | Self::TreeBlocked)
+        matches!(self, Self::Down | Self::Silent | Self::Missing | Self::TreeBlocked | Self::CutOff)
     }
 
     /// Says why frames may not pass on a leg. `vlans` is a noun or pronoun for the VLANs.
@@ -87,6 +95,8 @@ impl LegState {
             Self::Converging => format!("spanning tree is still opening a path for {vlans}"),
             Self::Doubtful => format!("probes are lost between {trunk} and another trunk"),
             Self::Resigned => format!("the trunk, underlay or controller of {host} does not work"),
+            Self::CutOff => format!("{host} reaches no VTEP for {vlans}, unlike another gateway"),
+            Self::Lacking => format!("{host} lacks VTEPs for {vlans} that another gateway reaches"),
             Self::StaleVni => "a VTEP still sends the former VNI".to_owned(),
             Self::NoTunnel => format!("{host} reaches no compute host or VTEP for {vlans}"),
             Self::Interconnecting | Self::Joined | Self::Passing | Self::Assumed => {
@@ -103,7 +113,7 @@ pub struct TrunkReport {
     pub forwarded: VlanSet,
     /// The VLANs in each state. The sets may overlap.
     pub states: BTreeMap<LegState, VlanSet>,
-    /// The VLANs whose bridge has nothing but its link, because the host's controller names no VTEP for it.
+    /// The VLANs whose bridge has nothing but its link: its tunnels are down, or the controller names no VTEP for it.
     pub without_vteps: VlanSet,
 }
 
@@ -114,6 +124,16 @@ impl TrunkReport {
     pub fn state(&self, vid: VlanId) -> LegState {
         let found = self.states.iter().find(|(_, vids)| vids.contains(vid));
         found.map_or(LegState::Assumed, |(state, _)| *state)
+    }
+}
+
+/// Puts `vids` into a state on each trunk of their gateway bridge.
+pub(super) fn mark(site: &Topology, trunks: &mut TrunkReports, state: LegState, vids: &Vids) {
+    for (name, report) in trunks {
+        if let Some(vids) = site.trunks.get(name).and_then(|trunk| vids.get(&trunk.gateway_bridge))
+        {
+            report.states.entry(state).or_default().add(vids);
+        }
     }
 }
 

@@ -31,15 +31,15 @@ pub use self::impact::{Impact, Reachability, Subject};
 pub use self::leg::{Leg, LegState, TrunkReport, TrunkReports};
 pub use self::verdict::{VlanState, VlanVerdict};
 pub use self::wording::VlanCondition;
+use crate::onsets::Onsets;
 use crate::timing::Timing;
 use crate::vids::{self, Vids};
 
 /// Maximum age of a member's forwarding report; older reports are ignored. Members report every second.
 pub const FRESH: Duration = Duration::from_millis(2500);
 
-/// Time that a fault must last before it is reported, on the default timers. It exceeds [`FRESH`], so that a dead
-/// forwarder's last report cannot make its successor look like a duplicate.
-pub const HOLD: Duration = Duration::from_secs(3);
+/// Time that a fault must last before it is reported, on the default timers.
+pub const HOLD: Duration = Timing::REPORT_HOLD;
 
 /// One member's verdicts on the VLANs of the site.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -57,8 +57,13 @@ pub struct Coverage {
 
 impl Coverage {
     /// Computes the verdicts at one instant. The members' reports differ in age, so a VLAN that moves can seem down or
-    /// duplicated.
-    pub fn of(state: &Replicated, evidence: Evidence) -> Self {
+    /// duplicated. A gateway counts as lacking VTEPs as soon as it is behind a sibling.
+    pub fn of(state: &Replicated, mut evidence: Evidence) -> Self {
+        for MemberReport { trunks, peers, .. } in evidence.reports.values_mut() {
+            if let Some((trunks, peers)) = trunks.as_mut().zip(peers.as_ref()) {
+                leg::mark(&state.topology, trunks, LegState::Lacking, &peers.behind);
+            }
+        }
         walk::judge(state, &walk::in_service(state), evidence)
     }
 
@@ -109,13 +114,12 @@ impl Monitor {
         if !Arc::ptr_eq(&self.site, &state.topology) {
             (self.site, self.in_service) = (Arc::clone(&state.topology), walk::in_service(state));
         }
-        let hold = HOLD + Timing::of(self.site.failover_timers()).slack;
+        let hold = Timing::of(self.site.failover_timers()).report_hold();
         let mut coverage = walk::judge(state, &self.in_service, evidence);
         // An orchestrator may take a VLAN from one VTEP just before it gives it to another.
         let is_held = |one: &VlanVerdict| !one.legs.is_empty() || one.far_side == FarSide::Lost;
         let failed = coverage.vlans(|one| one.state.has_failed() && is_held(one));
-        let recent =
-            vids::without(&failed, &self.onsets.persistent_faults(now, hold, failed.clone()));
+        let recent = vids::without(&failed, &self.onsets.lasting(now, hold, failed.clone()));
         for mut one in std::mem::take(&mut coverage.verdicts) {
             if let Some(recent) = recent.get(&one.gateway) {
                 let (vids, state) = (one.vids.intersection(recent), one.state.unconfirmed());
@@ -126,27 +130,5 @@ impl Monitor {
         }
         coverage.verdicts.retain(|one| !one.vids.is_empty());
         coverage
-    }
-}
-
-/// Faulty VLANs, keyed by the time at which their fault began. Each VLAN is timed separately, so a stream of new VLAN
-/// links neither raises an alarm nor delays one.
-#[derive(Debug, Default)]
-struct Onsets(BTreeMap<Duration, Vids>);
-
-impl Onsets {
-    /// Returns the `faulty` VLANs whose fault has lasted for at least `hold`.
-    fn persistent_faults(&mut self, now: Duration, hold: Duration, mut faulty: Vids) -> Vids {
-        let mut lasting = Vids::new();
-        self.0.retain(|since, known| {
-            vids::keep(known, &faulty);
-            faulty = vids::without(&faulty, known);
-            if now >= *since + hold {
-                vids::add(&mut lasting, known);
-            }
-            !known.is_empty()
-        });
-        vids::add(self.0.entry(now).or_default(), &faulty);
-        lasting
     }
 }

@@ -76,6 +76,11 @@ impl Leg {
             LegState::Doubtful => {
                 format!("Check the switch port of {trunk}, and the links between the switches.")
             }
+            LegState::CutOff | LegState::Lacking => {
+                format!(
+                    "See `sluice status --host {host}`, and compare the gateways in `sluice tunnels`."
+                )
+            }
             LegState::NotProgrammed | LegState::Blocked | LegState::Resigned => {
                 format!("See `sluice status` on {host}, which names the cause.")
             }

@@ -154,7 +154,7 @@ impl Walk<'_> {
         Some(verdict)
     }
 
-    /// Whether the controller of a forwarder names no VTEP for the VLAN. Its last VM may just have gone.
+    /// Whether a forwarder has no VTEP for the VLAN. Its last VM may just have gone.
     fn lacks_vteps(&self, verdict: &VlanVerdict, vid: VlanId) -> bool {
         let report =
             |leg: &Leg| self.evidence.reports.get(&leg.host)?.trunks.as_ref()?.get(&leg.trunk);
@@ -202,8 +202,12 @@ impl Walk<'_> {
     fn risk(&self, verdict: &VlanVerdict, vid: VlanId) -> Option<String> {
         let is_used = |leg: &Leg| leg.is_available() || leg.passes();
         let hosts = verdict.hosts(is_used);
-        let essential: BTreeSet<&Name> =
-            hosts.iter().copied().filter(|host| !verdict.survives_without(host)).collect();
+        // A forwarder that lacks some VTEPs takes no VLAN, but keeps its own.
+        let goes_on =
+            |leg: &Leg| leg.is_available() || leg.passes() && leg.state == LegState::Lacking;
+        let is_essential =
+            |host: &&Name| !verdict.has_trunk_among(|it| goes_on(it) && it.host != **host);
+        let essential: BTreeSet<&Name> = hosts.iter().copied().filter(is_essential).collect();
         let counts = |leg: &&Leg| essential.contains(&leg.host) && is_used(leg);
         let legs: Vec<&Leg> = verdict.legs.iter().filter(counts).collect();
         let of_hosts = match legs[..] {

@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bridge_model::compile::Basis;
+use bridge_model::reach::Reach;
 use bridge_model::types::Name;
 
-use super::{Effect, Gateway, Reach};
+use super::{Effect, Gateway};
 use crate::claims::{Claims, Facts, Outgoing, Received, Source};
+use crate::host::Faults;
 use crate::vids::Vids;
 
 impl Gateway {
@@ -55,6 +57,25 @@ impl Gateway {
         outgoing
     }
 
+    /// The trunk faults, with the VLANs that gateways withdraw because they reach none of their peers. This host withdraws
+    /// only what a sibling could take now.
+    fn withdrawals(&self) -> Faults {
+        let mut faults = self.trunk_faults.clone();
+        for (sibling, offered) in &self.moves.offered {
+            for (segment, vids) in
+                offered.iter().filter(|(it, _)| self.claims.is_ready(sibling, it))
+            {
+                faults.entry((segment.clone(), self.host.clone())).or_default().withdrawn.add(vids);
+            }
+        }
+        for (sibling, withdrawn) in &self.moves.withdrawn {
+            for (segment, vids) in withdrawn {
+                faults.entry((segment.clone(), sibling.clone())).or_default().withdrawn.add(vids);
+            }
+        }
+        faults
+    }
+
     fn facts(&self, now: Duration) -> Facts {
         // Use half the hold time, so that a dead host's heartbeats count as lost well before its claims do.
         let recent = self.claims.timing().claim_hold() / 2;
@@ -70,8 +91,8 @@ impl Gateway {
             has_lease: self.has_arbiters() && self.overview.lease.is_some() && age < recent,
             are_leases_ending: self.assignments.is_some() && !self.has_arbiters(),
             unusable: self.uplink.unusable().clone(),
-            trunk_faults: self.trunk_faults.clone(),
-            has_underlay: self.uplink.reach == Reach::Answered,
+            trunk_faults: self.withdrawals(),
+            has_underlay: self.uplink.reach == Reach::Reached,
             is_underlay_silent: self.is_underlay_silent(),
             heartbeating: heard.filter_map(|(member, _)| self.hosts.get(member)).cloned().collect(),
         }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bridge_model::compile::Link;
+use bridge_model::reach::Reach;
 use bridge_model::replicated::NodeId;
 use bridge_model::topology::TrunkPort;
 use bridge_model::types::Name;
@@ -29,23 +30,11 @@ pub struct Underlay<'a> {
     /// Some peer has no BFD, or a BFD session that is up. After a restart, a peer drops this host's frames until its
     /// session is up.
     pub is_answered: bool,
-    /// Whether frames pass in both directions between this host and anything on the underlay.
+    /// Whether any next hop answers. Unknown without one, and while only BFD shows that frames pass.
     pub reach: Reach,
     /// Down if the host has a controller but external VTEPs do not know of the host, or if its tables lack VLANs of the
     /// site. In both cases it forwards only as a last resort.
     pub controller: Link,
-}
-
-/// The answers that a host gets on its underlay.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Reach {
-    /// The host has no next hop, or none answers while a BFD session is up.
-    #[default]
-    Unknown,
-    /// A next hop answers ARP requests or neighbour solicitations.
-    Answered,
-    /// No BFD session is up, and no next hop answers.
-    Silent,
 }
 
 /// The other end of a tunnel.
@@ -84,12 +73,23 @@ pub enum LagHold {
     Isolated,
 }
 
+/// Why a host leaves forwarding to the other gateways.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StepBack {
+    /// The host reaches no peer.
+    Underlay,
+    /// Its controller is down, or its tables lack VLANs of the site.
+    LastResort,
+    /// A sibling reaches the peers of VLANs that lead nowhere here.
+    Outdone,
+}
+
 /// Whether a host leaves forwarding to the other gateways.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[must_use]
 pub struct Isolation {
-    /// Down while the host is isolated.
-    pub link: Link,
+    /// Set while the host is isolated.
+    pub step_back: Option<StepBack>,
     /// Why the host's links stay out of shared LAGs.
     pub hold: Option<LagHold>,
 }
@@ -121,7 +121,7 @@ pub(super) struct Uplink {
 impl Uplink {
     /// Whether nothing speaks against frames passing the underlay.
     fn works(&self) -> bool {
-        self.lost_since.is_none() && self.reach != Reach::Silent
+        self.lost_since.is_none() && self.reach != Reach::NotReached
     }
 
     /// The segments that this host cannot use.
@@ -190,18 +190,26 @@ impl Gateway {
             && self.is_isolated(conclusive.map(|peer| peer.name), carrier);
         // If this host reaches other peers, an unreachable peer is the one that is cut off.
         let cut_off = peers.iter().filter(|peer| !is_lost && !peer.is_up);
-        let yields = self.should_yield(now, controller, cut_off.map(|peer| peer.name))
-            || self.has_better_sibling(now);
+        let causes = [
+            (self.has_better_sibling(now), StepBack::Underlay),
+            (
+                self.should_yield(now, controller, cut_off.map(|peer| peer.name)),
+                StepBack::LastResort,
+            ),
+            (self.has_successor(now), StepBack::Outdone),
+        ];
+        let yielded = causes.into_iter().find_map(|(holds, cause)| holds.then_some(cause));
+        let step_back = if is_isolated { Some(StepBack::Underlay) } else { yielded };
         let is_answered = is_answered && controller == Link::Up;
         let uplink = &mut self.uplink;
         uplink.lost_since = lost_since;
-        let hold = if is_isolated && is_certain || yields {
+        let hold = if is_isolated && is_certain || yielded.is_some() {
             Some(LagHold::Isolated)
         } else {
             uplink.has_reached_peer |= is_answered || now >= uplink.started + Timing::FIRST_PEER;
             (!uplink.has_reached_peer && !peers.is_empty()).then_some(LagHold::Starting)
         };
-        let link = if is_isolated || yields { Link::Down } else { Link::Up };
+        let link = if step_back.is_some() { Link::Down } else { Link::Up };
         if std::mem::replace(&mut uplink.link, link) != link {
             self.order_unusable();
         }
@@ -211,7 +219,7 @@ impl Gateway {
             self.note_closed(&self.open_vids(|_| true));
             self.announce_moved(now, &Vids::new(), &elsewhere);
         }
-        Isolation { link, hold }
+        Isolation { step_back, hold }
     }
 
     /// Times the silence of the underlay against the siblings' claims. Silence alone proves nothing, because the peers
@@ -221,7 +229,7 @@ impl Gateway {
         let (before, was_silent) = (self.uplink.reach, self.is_underlay_silent());
         let sibling_answers = self.claims.of_siblings(now).any(|claim| claim.flags.has_underlay);
         let longer = self.uplink.silent_for + pause.min(MAX_SILENCE_STEP);
-        let counts = reach == Reach::Silent && (was_silent || sibling_answers);
+        let counts = reach == Reach::NotReached && (was_silent || sibling_answers);
         self.uplink.silent_for = if counts { longer } else { Duration::ZERO };
         self.uplink.reach = reach;
         if (reach, self.is_underlay_silent()) != (before, was_silent) {
@@ -236,6 +244,12 @@ impl Gateway {
         let mut siblings = self.claims.of_siblings(now).map(|claim| claim.flags);
         self.is_underlay_silent()
             && siblings.any(|one| !one.has_resigned && (one.has_underlay || has_stepped_back))
+    }
+
+    /// Whether a sibling that reaches this host's lost peers could forward now.
+    fn has_successor(&self, now: Duration) -> bool {
+        let mut siblings = self.claims.of_siblings(now);
+        siblings.any(|one| !one.flags.has_resigned && self.moves.successors.contains(&one.host))
     }
 
     fn has_silent_underlay(&self, gateway: NodeId) -> bool {
@@ -289,8 +303,8 @@ impl Gateway {
             && !self.has_silent_underlay(*gateway)
     }
 
-    /// Whether this host yields its segments to another gateway because its controller is down. Gateways that lose a
-    /// controller together yield one by one, highest ID first, so that the last one never stops.
+    /// Whether this host yields its segments to another gateway because its controller is down. Of gateways that lose a
+    /// controller together, the one with the lowest ID waits twice as long, and so never stops.
     fn should_yield<'a>(
         &mut self,
         now: Duration,
@@ -319,8 +333,8 @@ impl Gateway {
         }
         let since = (!others.is_empty()).then(|| self.uplink.replaceable_since.unwrap_or(now));
         self.uplink.replaceable_since = since;
-        let position = 1 + others.iter().filter(|other| Some(**other) > self.me()).count();
-        let wait = self.timing().underlay_lost() * u32::try_from(position).unwrap_or(u32::MAX);
+        let is_lowest = others.iter().all(|other| Some(*other) > self.me());
+        let wait = self.timing().step_back() * if is_lowest { 2 } else { 1 };
         since.is_some_and(|since| self.uplink.link == Link::Down || now >= since + wait)
     }
 
@@ -336,8 +350,11 @@ impl Gateway {
             return true;
         }
         let parts = self.other_gateways();
-        let is_gateway =
-            |peer: &Name| parts.iter().any(|(gateway, _)| Some(*gateway) == self.member(peer));
+        // A sibling that has stepped back is neither DF nor backup, and still proves nothing.
+        let is_gateway = |peer: &Name| {
+            self.claims.is_sibling(peer)
+                || parts.iter().any(|(gateway, _)| Some(*gateway) == self.member(peer))
+        };
         // If the gateways have lost only their tunnels to each other, none is better placed than another, so all keep
         // forwarding.
         parts.iter().any(|part| self.keeps_forwarding(part))

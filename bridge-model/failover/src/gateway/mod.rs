@@ -36,6 +36,7 @@ use bridge_model::replicated::NodeId;
 use bridge_model::types::{Epoch, Name};
 
 use crate::claims::{Claims, Run, Setting};
+use crate::comparison::Moves;
 use crate::host::{Faults, Host};
 use crate::lease::{Readiness, Succession};
 use crate::member::{Order, Overview, Report};
@@ -47,7 +48,7 @@ use self::deadlines::TrunkRows;
 
 pub use announcements::Round;
 pub use deadlines::{DeadlineSlot, NEVER};
-pub use eligibility::{Isolation, LagHold, Peer, Reach, Underlay};
+pub use eligibility::{Isolation, LagHold, Peer, StepBack, Underlay};
 pub use forwarding::Change;
 pub use standby::Progress;
 pub use switchover::Exit;
@@ -73,6 +74,8 @@ pub enum Event<'a> {
     Rerouted(Vids),
     /// The continuity checks find these faults now.
     TrunkFaults(Faults),
+    /// The [comparison](crate::comparison) with the siblings' peers asks for these moves now.
+    Compared(Moves),
     /// The last announcement round takes this long to send.
     Announced(Duration),
     /// The switchover relay has received these frames and has not forwarded them.
@@ -165,6 +168,7 @@ pub struct Gateway {
     claims: Claims,
     trunk_faults: Faults,
     trunk_faults_at: Duration,
+    moves: Moves,
     /// When each of this host's leases ends.
     lease_ends: BTreeMap<LeaseId, Duration>,
     /// All deadlines had expired when the current generation arrived, so other hosts may have fenced this one.
@@ -225,6 +229,7 @@ impl Gateway {
             claims: Claims::new(now, run, host),
             trunk_faults: Faults::new(),
             trunk_faults_at: now,
+            moves: Moves::default(),
             lease_ends: BTreeMap::new(),
             had_lost_leases: false,
             rows: BTreeMap::new(),
@@ -297,6 +302,12 @@ impl Gateway {
             Event::TrunkFaults(faults) => {
                 (self.trunk_faults, self.trunk_faults_at) = (faults, now);
                 self.claims.invalidate();
+            }
+            Event::Compared(moves) => {
+                if self.moves != moves {
+                    self.moves = moves;
+                    self.claims.invalidate();
+                }
             }
             Event::Announced(time) => self.allow_for_sending(time),
             Event::NotForwarded(frames) => self.send_digests(&frames),

@@ -9,14 +9,14 @@ pub(super) const DOUBLINGS: u32 = 5;
 
 /// Lengthens the hold-downs of an endpoint that fails again and again.
 #[derive(Debug, Default)]
-pub(super) struct BackOff {
+pub(crate) struct BackOff {
     /// The time of the last withdrawal, and how many times its hold-down was doubled.
     last: Option<(Duration, u32)>,
 }
 
 impl BackOff {
     /// Records a withdrawal, and returns its hold-down.
-    pub(super) fn begin(&mut self, now: Duration, timing: &Timing) -> HoldDown {
+    pub(crate) fn begin(&mut self, now: Duration, timing: &Timing) -> HoldDown {
         let recent = self.last.filter(|(at, _)| now < *at + Timing::PROBE_RECORD);
         let doublings = recent.map_or(0, |(_, doublings)| DOUBLINGS.min(doublings + 1));
         self.last = Some((now, doublings));
@@ -26,12 +26,16 @@ impl BackOff {
 
 /// The time for which frames must pass without a break before a withdrawal ends.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct HoldDown {
+pub(crate) struct HoldDown {
     time: Duration,
     passing_since: Option<Duration>,
 }
 
 impl HoldDown {
+    pub(crate) const fn time(self) -> Duration {
+        self.time
+    }
+
     /// Records whether frames pass now, and returns whether the hold-down is over.
     pub(super) fn advance(&mut self, now: Duration, is_passing: bool) -> bool {
         self.passing_since = is_passing.then(|| self.passing_since.unwrap_or(now));

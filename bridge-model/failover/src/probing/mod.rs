@@ -35,6 +35,7 @@ use crate::host::{Faults, Host};
 use crate::timing::Timing;
 use crate::vids::Vids;
 
+pub(crate) use self::hold_down::BackOff;
 pub use continuity::Continuity;
 use endpoint::Endpoint;
 pub use format::{Evidence, Hearing, Probe, Report, Stamp, VlanReport};

@@ -26,7 +26,7 @@ pub struct Examiner<'a> {
 
 impl Examiner<'_> {
     /// Returns the state of each of `keys` that the gateway runs. `is_open` says whether a forwarding deadline is still
-    /// running, and `is_up` whether frames are sent to a peer.
+    /// running, and `is_up` whether a peer may be reached.
     pub fn examine(
         self,
         keys: &[LinkKey],

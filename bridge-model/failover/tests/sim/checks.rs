@@ -230,6 +230,7 @@ pub(crate) fn check_run(world: &mut World) -> Verdict {
         }
     }
     racks::vlans_leave_in_time(world)?;
+    crate::peers::vlans_leave_a_lost_controller_in_time(world)?;
     if world.plan.class == Class::SilentUnderlay {
         silence::vlans_move_in_time(world)?;
     }
@@ -251,6 +252,7 @@ pub(crate) fn check_run(world: &mut World) -> Verdict {
         return forwarding_has_returned(world);
     }
     silence::nothing_moves_without_cause(world)?;
+    crate::peers::vlans_move_only_to_a_better_gateway(world)?;
     if world.plan.class != Class::PortsAndOther && !world.plan.may_blame_the_third() {
         no_working_trunk_is_withdrawn(world)?;
     }

@@ -182,6 +182,7 @@ classes! {
     cl5_clean_stop_hands_over_vlans_while_the_witness_is_down: WitnessDown,
     silent_underlay_moves_vlans_once_with_or_without_bfd: SilentUnderlay,
     cluster_survives_a_silent_underlay_with_other_faults: SilentUnderlayAndOther,
+    vlans_leave_a_rack_without_vteps_and_stay_if_no_gateway_has_any: LostPeers,
     equally_silent_gateways_keep_their_vlans: EquallySilent,
     forged_and_replayed_claims_cost_no_frame: Forgery,
     forged_and_replayed_claims_prevent_no_recovery: ForgeryAndOther,

@@ -173,6 +173,7 @@ impl DataPlane {
             Task::Leave => self.leave(io),
             Task::Claims => self.poll_claims(io),
             Task::Claim(source, payload) => self.claims.receive(source, &payload),
+            Task::Compared(moves) => self.handle(io, Event::Compared(*moves)),
             Task::ForwardAlone(is_alone) => self.handle(io, Event::Set(Setting::Alone(is_alone))),
             _ => {}
         }

@@ -94,7 +94,7 @@ impl World {
     }
 
     /// Why a member's status may call a VLAN passing that loses its frames.
-    pub(crate) fn loss_excuse(&self, host: usize, vlan: usize, is_last_port: bool) -> Excuse {
+    pub(crate) fn loss_excuse(&self, vlan: usize, is_last_port: bool) -> Excuse {
         let gateways = || self.plan.layout.gateways();
         let has_no_path = !gateways().any(|one| self.has_path(one, vlan));
         let is_alone = |one| gateways().all(|other| other == one || self.has(other, &SILENT));
@@ -105,15 +105,6 @@ impl World {
         };
         let is_cut_off = |one| self.forwards(one, vlan) && !self.has_underlay(one);
         first([
-            (
-                !gateways().all(|one| self.connects(host, one)),
-                "the member lacks the report of a gateway, and says so",
-            ),
-            (
-                gateways().any(is_cut_off) && !gateways().any(|one| self.has_underlay(one)),
-                "an underlay that is silent for all gateways looks like peers that are off",
-            ),
-            self.last_gateway_has_failed(vlan),
             (
                 !gateways().any(is_cut_off) && !self.is_probed(),
                 "continuity checks need a second trunk, and the underlay for their reports",
@@ -127,19 +118,6 @@ impl World {
                 "once the other ports have taken the blame, a dead one looks like an idle network",
             ),
         ])
-    }
-
-    pub(crate) fn last_gateway_has_failed(&self, vlan: usize) -> (bool, &'static str) {
-        let gateways = || self.plan.layout.gateways();
-        let has_failed = |one| {
-            self.forwards(one, vlan) && !self.has_underlay(one) && self.failure(one, true).is_some()
-        };
-        let could_replace =
-            |one| self.has_path(one, vlan) && self.reaches_a_switch(one) && !self.is_drained(one);
-        (
-            !gateways().any(could_replace) && gateways().any(has_failed),
-            "the last gateway in service still serves its own VMs, and is FAILED for its tunnels",
-        )
     }
 
     /// Why neither traffic nor status is judged for a VLAN on two switches.

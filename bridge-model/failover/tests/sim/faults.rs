@@ -152,6 +152,8 @@ pub(crate) enum Class {
     Guarded,
     /// The switch of two gateways loses its uplink, for one VLAN or all, with or without trunk probes.
     Rack,
+    /// Two gateways reach only each other on the underlay, or their only other peer is off.
+    LostPeers,
 }
 
 /// The gateways expected to forward at the end of a run, among those that run, have a trunk and are not drained.
@@ -207,6 +209,7 @@ impl Class {
             Self::TwoBoxes | Self::TwoBoxesAndThree | Self::Degraded | Self::WitnessDown => {
                 &[Layout::Pair, Layout::Pair, Layout::Mlag, Layout::Stp]
             }
+            Self::LostPeers => &[Layout::Trio, Layout::Trio, Layout::Pair, Layout::Mlag],
             Self::Anycast | Self::EquallySilent => &[Layout::Pair, Layout::Mlag],
             Self::Port | Self::PortAndOther | Self::PortAmidChanges => {
                 &[Layout::Pair, Layout::Trio, Layout::Stp]
@@ -233,7 +236,13 @@ impl Class {
     }
 
     pub(crate) const fn watches_next_hops(self) -> bool {
-        matches!(self, Self::SilentUnderlay | Self::SilentUnderlayAndOther | Self::EquallySilent)
+        matches!(
+            self,
+            Self::SilentUnderlay
+                | Self::SilentUnderlayAndOther
+                | Self::EquallySilent
+                | Self::LostPeers
+        )
     }
 
     pub(crate) const fn has_probes(self) -> bool {
@@ -309,6 +318,7 @@ impl Plan {
             {
                 lease_faults::write(&mut plan, seed, random);
             }
+            None if class == Class::LostPeers => crate::peers::write_faults(&mut plan, random),
             None if matches!(layout, Layout::Ring | Layout::Span) => {
                 tree::write_faults(&mut plan, seed, random);
             }
@@ -370,6 +380,7 @@ impl Plan {
     /// Returns the time by which all effects of the faults are over. Claims take longer than leases.
     pub(crate) fn end(&self) -> u64 {
         let detection = match self.class {
+            Class::LostPeers => self.scaled(Bound::LostVteps.ms()),
             class if class.watches_next_hops() => self.silence_found(),
             class if class.is_about_a_port() => self.scaled(Bound::MissingVlan.ms()),
             _ => 0,

@@ -16,19 +16,21 @@ pub(crate) enum Bound {
     LostPeers,
     SilentTrunk,
     SilentUnderlay,
+    LostVteps,
     MissingVlan,
     SecondEvent,
     SpanningTree,
     ReturningPseudowire,
 }
 
-const ROWS: [&str; 10] = [
+const ROWS: [&str; 11] = [
     "hand-over",
     "takeover",
     "takeover without a witness",
     "lost peers",
     "silent trunk",
     "silent underlay",
+    "lost VTEPs",
     "missing VLAN",
     "second event",
     "spanning tree",
@@ -62,6 +64,7 @@ impl Plan {
                 Bfd::All => Bound::LostPeers,
                 Bfd::Gateways | Bfd::None => Bound::SilentUnderlay,
             },
+            Kind::UnderlayRack => Bound::LostVteps,
             _ => Bound::Takeover,
         }
     }
@@ -77,6 +80,7 @@ impl Plan {
             one.begin <= now
                 && one.end.is_none_or(|end| end >= recent)
                 && !matches!(one.kind, Kind::Churn | Kind::Forgery)
+                && (one.kind, one.host) != (Kind::UnderlayRack, 1)
         };
         let limit = |one: &Fault| match one.kind {
             kind if self.arbitration != Arbitration::Majority

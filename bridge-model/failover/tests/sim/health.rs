@@ -32,9 +32,12 @@ impl World {
         };
         let isolated: Vec<Name> =
             (0..HOSTS).filter(|peer| *peer != host).filter(is_isolated).map(site::name).collect();
-        let down = plane.view.peers_down.iter();
-        let unreachable: Vec<&Name> =
-            down.filter(|peer| self.connects(host, site::index_of(peer))).collect();
+        let peers = &process.status.peers;
+        let lost = peers.signs.iter().filter(|(_, sign)| sign.is_lost()).map(|(peer, _)| peer);
+        let is_dead = |peer: &Name| {
+            plane.view.peers_down.contains(peer) && !self.connects(host, site::index_of(peer))
+        };
+        let unreachable: Vec<&Name> = lost.filter(|peer| !is_dead(peer)).collect();
         let mut pairs = plane
             .view
             .leases
@@ -68,7 +71,13 @@ impl World {
             coverage.conditions().iter().map(|it| (it.reason, Subject::GatewayBridge("gw"))),
         );
 
-        let known = Reachability { isolated: &isolated, unreachable: &unreachable, has_open_port };
+        let findings = &peers.outcome.findings;
+        let known = Reachability {
+            isolated: &isolated,
+            unreachable: &unreachable,
+            has_open_port,
+            findings,
+        };
         let impact =
             Impact::new(Host { topology: &plane.topology, view: &plane.view }, coverage, known);
         raised.retain(|(reason, subject)| {

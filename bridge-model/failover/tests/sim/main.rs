@@ -40,6 +40,8 @@ mod network;
 #[cfg(test)]
 mod paths;
 #[cfg(test)]
+mod peers;
+#[cfg(test)]
 mod probes;
 #[cfg(test)]
 mod process;

@@ -43,18 +43,19 @@ impl World {
             && !self.has(host, &[Kind::Dark, Kind::Blackhole, Kind::StalledWorkers, one_way])
     }
 
-    fn is_cut_from_sibling(&self, from: usize, to: usize) -> bool {
-        from + to == 1 && self.has(from, &[Kind::ToSibling])
+    fn is_cut_off(&self, from: usize, to: usize) -> bool {
+        let is_racked = |host| self.has(host, &[Kind::UnderlayRack]);
+        from + to == 1 && self.has(from, &[Kind::ToSibling]) || is_racked(from) != is_racked(to)
     }
 
     pub(crate) fn underlay_passes(&self, from: usize, to: usize) -> bool {
         self.underlay_works(from, Kind::UnderlayMute)
             && self.underlay_works(to, Kind::UnderlayDeaf)
-            && !self.is_cut_from_sibling(from, to)
+            && !self.is_cut_off(from, to)
     }
 
     pub(crate) fn has_underlay(&self, host: usize) -> bool {
-        self.underlay_passes(host, host)
+        self.underlay_passes(host, host) && !self.has(host, &[Kind::UnderlayRack])
     }
 
     pub(crate) fn share_key(&self, one: usize, other: usize) -> bool {
@@ -160,8 +161,7 @@ impl World {
         }
         if self.is_external(to) {
             self.ledger.arrive(to, frame);
-        } else if self.underlay_works(to, Kind::UnderlayDeaf) && !self.is_cut_from_sibling(from, to)
-        {
+        } else if self.underlay_works(to, Kind::UnderlayDeaf) && !self.is_cut_off(from, to) {
             self.transmit(SimEvent::Task(
                 to,
                 None,
@@ -183,11 +183,15 @@ impl World {
         }
     }
 
+    pub(crate) fn has_bfd(&self, host: usize, peer: usize) -> bool {
+        let are_gateways = self.plan.layout.gateways().contains(&host.max(peer));
+        self.plan.bfd == Bfd::All || self.plan.bfd == Bfd::Gateways && are_gateways
+    }
+
     /// Returns whether `host` sees its BFD session to `peer` as up, if they have one. The two ends come up at different
     /// times, further apart on slow timers.
     pub(crate) fn bfd(&mut self, host: usize, peer: usize) -> Option<bool> {
-        let are_gateways = self.plan.layout.gateways().contains(&host.max(peer));
-        if self.plan.bfd == Bfd::None || self.plan.bfd == Bfd::Gateways && !are_gateways {
+        if !self.has_bfd(host, peer) {
             return None;
         }
         let works = self.underlay_passes(host, peer) && self.underlay_passes(peer, host);

@@ -9,6 +9,7 @@ use bridge_model::assignment::{Generation, Incarnation};
 use bridge_model::replicated::{self, MemberRole, NodeId, Replicated};
 use bridge_model::types::InterfaceId;
 use failover::claims::{Destination, Source};
+use failover::comparison::Moves;
 use failover::coordinator::{self, Coordinator};
 use failover::gateway::{self, Takeover};
 use failover::heartbeat::Heartbeat;
@@ -64,6 +65,8 @@ pub(crate) enum Task {
     /// An iteration of the claims thread.
     Claims,
     Claim(Source, Rc<[u8]>),
+    /// The comparison of peers asks for other moves.
+    Compared(Box<Moves>),
     /// The operator runs `forward-alone`, or undoes it.
     ForwardAlone(bool),
     /// The API polls a rebalance.

@@ -1,6 +1,6 @@
 //! A model of the watch of next hops, and the checks of the classes with a silent underlay.
 
-use failover::gateway::Reach;
+use bridge_model::reach::Reach;
 
 use crate::checks::Verdict;
 use crate::faults::{Class, Kind, Plan};
@@ -36,7 +36,8 @@ impl World {
             return Reach::Unknown;
         }
         let mut peers = self.plan.layout.forwarding_hosts().filter(|peer| *peer != host);
-        let is_answered = self.has_underlay(host) && peers.any(|peer| self.has_underlay(peer));
+        let is_answered =
+            peers.any(|peer| self.underlay_passes(host, peer) && self.underlay_passes(peer, host));
         let is_silent = self.data_plane(host).is_some_and(|one| one.gateway.is_underlay_silent());
         let next_hops = &mut self.hosts[host].next_hops;
         next_hops.was_found_silent |= is_silent;
@@ -46,7 +47,7 @@ impl World {
                 next_hops.answered_until = self.now + ANSWER_LIFETIME;
             }
         }
-        if self.now < next_hops.answered_until { Reach::Answered } else { Reach::Silent }
+        if self.now < next_hops.answered_until { Reach::Reached } else { Reach::NotReached }
     }
 }
 

@@ -4,16 +4,19 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bridge_model::types::Name;
-use failover::Host;
 use failover::claims::Cause;
+use failover::comparison::Outcome;
 use failover::coverage::{
     self, Coverage, Evidence, FRESH, HOLD, LegState, MemberReport, Monitor, Observer, VlanState,
 };
+use failover::gateway::DeadlineSlot;
+use failover::{Host, Vids};
 
 use crate::checks::Verdict;
 use crate::cluster::ORIGINAL;
 use crate::data_plane::DataPlane;
 use crate::faults::{Class, Kind};
+use crate::peers::Peers;
 use crate::site::{self, Arbitration, HOSTS, Layout};
 use crate::support::MS;
 use crate::world::{SimEvent, World};
@@ -27,6 +30,7 @@ pub(crate) struct Status {
     reports: BTreeMap<Name, (Duration, MemberReport)>,
     monitor: Monitor,
     pub(crate) coverage: Coverage,
+    pub(crate) peers: Peers,
 }
 
 /// The periods in which some member's status is wrong.
@@ -40,19 +44,32 @@ pub(crate) struct Untruth {
 }
 
 impl DataPlane {
-    fn member_report(&self, now: Duration) -> MemberReport {
-        let plane = coverage::DataPlane {
+    fn read<T>(&self, read: impl FnOnce(coverage::DataPlane<'_>) -> T) -> T {
+        read(coverage::DataPlane {
             host: Host { topology: &self.topology, view: &self.view },
             tables: &self.published.tables,
             failed_over: &self.gateway.failed_over(),
             stalled: &[],
             is_cut_off: self.gateway.is_cut_off() || self.gateway.is_underlay_silent(),
-        };
+        })
+    }
+
+    fn is_open(&self, now: Duration, slot: &DeadlineSlot) -> bool {
+        self.workers.deadlines.get(slot).is_none_or(|end| now < *end)
+    }
+
+    pub(crate) fn forwarded(&self, now: Duration) -> Vids {
+        self.read(|plane| plane.forwarded(|slot| self.is_open(now, slot)))
+    }
+
+    fn member_report(&self, now: Duration, compared: &Outcome) -> MemberReport {
         let continuity = self.watch.machine.continuity(now);
-        let trunks = plane.trunks(&continuity, |slot| {
-            self.workers.deadlines.get(slot).is_none_or(|end| now < *end)
+        let (trunks, own) = self.read(|plane| {
+            let mut trunks = plane.trunks(&continuity, |slot| self.is_open(now, slot));
+            plane.mark_peers(&compared.findings, &mut trunks);
+            let own = plane.forwarded_on(&trunks);
+            (trunks, own)
         });
-        let own = plane.forwarded_on(&trunks);
         let reached = failover::trunk_hosts(&self.topology)
             .into_iter()
             .filter(|host| !self.view.peers_down.contains(*host));
@@ -62,7 +79,8 @@ impl DataPlane {
             .chain(known.map(|(host, vids)| (host, Some(vids))))
             .collect();
         let resigned = self.gateway.claims().resigned();
-        MemberReport { sightings, trunks: Some(trunks), resigned, lacks_vlans: false }
+        let peers = compared.report.clone();
+        MemberReport { sightings, trunks: Some(trunks), resigned, lacks_vlans: false, peers }
     }
 }
 
@@ -71,6 +89,7 @@ impl World {
     pub(crate) fn review_status(&mut self) {
         for host in 0..HOSTS {
             if self.is_running(host) && !self.has(host, &[Kind::Pause]) {
+                self.compare_peers(host);
                 self.report(host);
                 self.evaluate_coverage(host);
             }
@@ -115,8 +134,12 @@ impl World {
     fn report(&mut self, host: usize) {
         let (own, name) =
             (self.hosts[host].clock.read(self.now), site::name(self.hosts[host].disk.name));
-        let report =
-            self.data_plane(host).map(|plane| plane.member_report(own)).unwrap_or_default();
+        let process = self.hosts[host].process.as_ref().unwrap();
+        let report = process
+            .data_plane
+            .as_ref()
+            .map(|plane| plane.member_report(own, &process.status.peers.outcome))
+            .unwrap_or_default();
         for to in 0..HOSTS {
             if to == host || self.plan.layout.may_vote(host) && self.connects(host, to) {
                 let now = self.hosts[to].clock.read(self.now);
@@ -185,7 +208,7 @@ impl World {
         };
         let is_last = verdict.legs.iter().all(|leg| leg.passes() || leg.state == LegState::Silent);
         // No excuse covers the word "observed" for a port that loses frames.
-        let is_visible = self.loss_excuse(host, vlan, is_last).is_none()
+        let is_visible = self.loss_excuse(vlan, is_last).is_none()
             || verdict.are_legs_observed()
                 && !gateways().any(|one| self.forwards(one, vlan) && self.port_passes(one, vlan));
         match verdict.state {

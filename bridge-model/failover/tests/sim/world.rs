@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use bridge_model::assignment::Generation;
 use bridge_model::compile::Link;
+use bridge_model::reach::Reach;
 use bridge_model::replicated::{Action, MemberRole, NodeId, Replicated};
-use failover::gateway::{Reach, Takeover};
+use failover::gateway::Takeover;
 use failover::member::Failed;
 
 use crate::cluster::Cluster;

@@ -87,6 +87,11 @@ impl Watch {
         self.session.set_timers(now, timers, random);
     }
 
+    /// The longer of the times to find a failure, and to come up again at the slow rate.
+    pub(super) fn lag(&self) -> Duration {
+        self.session.detection_time().filter(|_| self.peer_is_up).unwrap_or_default().max(SLOW * 2)
+    }
+
     pub(super) fn due(&self) -> Option<Duration> {
         [self.session.due(), self.deadline].into_iter().flatten().min()
     }

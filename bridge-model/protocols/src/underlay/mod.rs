@@ -294,7 +294,7 @@ impl Machine {
 
     /// All peers, in the order of the table.
     pub fn peers(&self) -> impl Iterator<Item = PeerView> {
-        self.peers.iter().map(Peer::view)
+        self.peers.iter().map(|peer| peer.view(&self.net))
     }
 
     fn announce(&mut self, now: Duration, key: LinkAddress) -> Option<Duration> {

@@ -149,6 +149,17 @@ impl Neighbor {
         self.has_failed() || self.watch.is_some_and(|watch| watch.is_silent())
     }
 
+    /// The longest time from the neighbour's last answer until it is silent.
+    pub(super) fn time_to_miss(&self) -> Duration {
+        self.watch.map_or(REACHABLE_TIME * 3 / 2, |watch| watch.time_to_miss())
+    }
+
+    /// The time between two solicitations, if the neighbour has failed.
+    pub(super) fn time_to_find(&self) -> Duration {
+        let due = self.due.filter(|_| self.has_failed());
+        due.map(|due| due.saturating_sub(self.last_solicited)).unwrap_or_default()
+    }
+
     pub(super) fn view(&self, link: UnderlayId, ip: IpAddr) -> NeighborView {
         let Self { state, mac, since, .. } = *self;
         NeighborView { link, ip, state, mac, since, is_silent: self.is_silent() }

@@ -42,6 +42,11 @@ impl NextHopWatch {
         self.unanswered > MISSES
     }
 
+    /// The longest time from a next hop's last answer until it is silent.
+    pub(super) fn time_to_miss(&self) -> Duration {
+        self.interval * (MISSES + 1)
+    }
+
     pub(super) const fn record_reply(&mut self) {
         self.unanswered = 0;
     }

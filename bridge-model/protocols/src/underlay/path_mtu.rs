@@ -14,6 +14,8 @@
 
 use std::time::Duration;
 
+use bridge_model::reach::Echo;
+
 use super::random::Random;
 use super::view::PathMtuState;
 
@@ -30,6 +32,11 @@ const WAIT_MIN: Duration = Duration::from_millis(200);
 const WAIT_MAX: Duration = Duration::from_secs(1);
 /// Minimum interval between two checks triggered by routers' messages.
 const HINT: Duration = Duration::from_secs(1);
+
+/// How long a router's report of an unreachable peer counts. Each check draws a new one, which may be 3 s late.
+const UNREACHABLE: Duration = Duration::from_secs(15);
+/// The longest time by which [`PathMtu::echo`] is behind the path: a report expires only with a later check.
+pub(super) const ECHO_LAG: Duration = Duration::from_secs(26);
 
 /// A ping to send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,6 +120,10 @@ pub(super) struct PathMtu {
     due: Duration,
     raise_at: Duration,
     hinted: Option<Duration>,
+    /// The identifiers of the last probe's pings. A router that waits for ARP reports them after the probe has ended.
+    recent: Vec<u32>,
+    /// When a router last reported the peer as unreachable.
+    unreachable: Option<Duration>,
 }
 
 impl PathMtu {
@@ -135,6 +146,8 @@ impl PathMtu {
             due: now + random.share(WAIT_MAX, 0..=100),
             raise_at: now + RAISE,
             hinted: None,
+            recent: Vec::new(),
+            unreachable: None,
         }
     }
 
@@ -156,6 +169,21 @@ impl PathMtu {
 
     pub(super) const fn is_silent(&self) -> bool {
         self.is_silent
+    }
+
+    pub(super) const fn echo(&self) -> Echo {
+        match (self.unreachable, self.round_trip) {
+            (Some(_), _) => Echo::Unreachable,
+            (None, Some(_)) if !self.is_silent => Echo::Answered,
+            (None, _) => Echo::None,
+        }
+    }
+
+    /// Handles a router's report that it has no way to the peer, which counts if it quotes one of the last pings.
+    pub(super) fn record_unreachable(&mut self, now: Duration, id: u32) {
+        if self.recent.contains(&id) {
+            self.unreachable = Some(now);
+        }
     }
 
     pub(super) const fn state(&self) -> PathMtuState {
@@ -191,6 +219,7 @@ impl PathMtu {
 
     /// Handles the expiry of the timer, and returns the pings to send.
     pub(super) fn tick(&mut self, now: Duration, random: &mut Random) -> Vec<Ping> {
+        self.unreachable.take_if(|at| now >= *at + UNREACHABLE);
         if self.phase == Phase::Rest {
             self.phase = Phase::Check;
             self.begin(now, self.mtu);
@@ -215,6 +244,7 @@ impl PathMtu {
             pings.push(short);
         }
         probe.long.push((pings[0].id, now));
+        self.recent = probe.long.iter().chain(&probe.short).map(|(id, _)| *id).collect();
         self.due = now + self.reply_timeout();
         pings
     }
@@ -253,6 +283,8 @@ impl PathMtu {
 
     fn record_round_trip(&mut self, now: Duration, sent: Duration) {
         self.round_trip = Some(now.saturating_sub(sent));
+        // A report on an earlier ping may still be under way.
+        (self.unreachable, self.recent) = (None, Vec::new());
         // An MTU that was accepted while the peer was silent can be verified now.
         if std::mem::take(&mut self.is_silent) {
             self.raise_at = now;

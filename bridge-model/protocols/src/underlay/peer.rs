@@ -10,9 +10,10 @@ use wire::bfd::{Control, PathTrailer, Trailer};
 use super::echo;
 use super::liveness::Watch;
 use super::multipath::Probing;
-use super::net::{LinkKey, Net};
+use super::neighbor::Neighbor;
+use super::net::{LinkAddress, LinkKey, Net};
 use super::path_health::PathHealth;
-use super::path_mtu::{PathMtu, Ping};
+use super::path_mtu::{self, PathMtu, Ping};
 use super::random::Random;
 use super::view::{Hops, PathMtuState, PathMtuView, PathState, PathView, PeerView};
 
@@ -185,7 +186,21 @@ impl Peer {
         echo::request((self.ping_source, self.remote), ping)
     }
 
-    pub(super) fn view(&self) -> PeerView {
+    /// See [`PeerView::lag`].
+    fn lag(&self, net: &Net) -> Duration {
+        let lags = self.paths.iter().map(|path| {
+            let neighbor = net.neighbors.get(&LinkAddress::of(&path.table));
+            let to_return = neighbor.map(Neighbor::time_to_find).unwrap_or_default();
+            to_return.max(match (&self.watch, neighbor) {
+                (Some(watch), _) => watch.lag(),
+                (None, Some(one)) if path.table.next_hop == self.remote => one.time_to_miss(),
+                (None, _) => path_mtu::ECHO_LAG,
+            })
+        });
+        lags.max().unwrap_or_default()
+    }
+
+    pub(super) fn view(&self, net: &Net) -> PeerView {
         let states = self.paths.iter().map(|path| path.mtu.state());
         let state = if states.clone().any(|state| state == PathMtuState::Searching) {
             PathMtuState::Searching
@@ -201,6 +216,8 @@ impl Peer {
             bfd: self.watch.as_ref().map(Watch::view),
             path_mtu: PathMtuView { mtu: self.mtu(), link_mtu: self.link_mtu(), state },
             paths: self.paths.iter().map(Path::view).collect(),
+            echo: self.paths.iter().map(|path| path.mtu.echo()).max().unwrap_or_default(),
+            lag: self.lag(net),
         }
     }
 }

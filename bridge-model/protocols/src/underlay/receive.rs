@@ -196,6 +196,7 @@ impl Machine {
             Some(Message::Unreachable { code }) => {
                 let outcome = PingOutcome::Unreachable { from: packet.source, code };
                 self.pings.error(packet, outcome, &mut self.net);
+                self.unreachable(now, packet, code);
             }
             Some(Message::TimeExceeded) => {
                 let outcome = PingOutcome::TimeExceeded { from: packet.source };
@@ -218,6 +219,21 @@ impl Machine {
             self.schedule.set(Timer::Path(index, number), Some(path.mtu.due()));
         }
         self.report_mtu(index);
+    }
+
+    /// Handles a report that one of our pings could not be delivered. Only a router's lack of a route or neighbour counts
+    /// (RFC 792, RFC 4443 section 3.1): a filter that rejects pings may pass tunnel packets.
+    fn unreachable(&mut self, now: Duration, packet: &Packet<'_>, code: u8) {
+        let lacks_way =
+            if packet.source.is_ipv4() { matches!(code, 0 | 1) } else { matches!(code, 0 | 3) };
+        let quote = packet.payload.get(8..).and_then(Quote::parse);
+        let Some(quote) = quote.filter(|it| lacks_way && it.destination != packet.source) else {
+            return;
+        };
+        let Some(&index) = self.by_address.get(&quote.destination) else { return };
+        let Some(peer) = self.peers.get_mut(index) else { return };
+        let Some(Quoted::Ping(id)) = quote.of(peer) else { return };
+        peer.paths.iter_mut().for_each(|path| path.mtu.record_unreachable(now, id));
     }
 
     /// Handles a router's report that one of our packets was too big (RFC 1191, RFC 8201).

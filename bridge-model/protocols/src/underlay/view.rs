@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
+use bridge_model::reach::Echo;
 use bridge_model::types::{MacAddr, Name, UnderlayId};
 use wire::bfd::{Diagnostic, State};
 
@@ -178,4 +179,8 @@ pub struct PeerView {
     pub path_mtu: PathMtuView,
     /// The paths to the peer, in the order of the table.
     pub paths: Vec<PathView>,
+    /// The best result of the last pings on any path.
+    pub echo: Echo,
+    /// The longest time that it takes to notice that the peer has gone or returned.
+    pub lag: Duration,
 }

@@ -1,9 +1,11 @@
 //! This member's own report, and the reports that it receives from other members.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use bridge_model::assignment::Generation;
 use bridge_model::replicated::{LogVersion, Member, NodeId};
+use failover::comparison::PeerReport;
 use failover::coverage::{Sightings, TrunkReports};
 use failover::member::Failed;
 use proto::cluster::Roster;
@@ -28,10 +30,15 @@ impl Shared {
         }
     }
 
-    pub(crate) fn set_sightings(&self, sightings: Sightings, trunks: TrunkReports) {
+    pub(crate) fn set_sightings(
+        &self,
+        sightings: Sightings,
+        trunks: TrunkReports,
+        peers: Option<Arc<PeerReport>>,
+    ) {
         let mut kept = self.sightings.lock();
         let has_changed = kept.1 != trunks;
-        *kept = (sightings, trunks);
+        *kept = (sightings, trunks, peers);
         drop(kept);
         if has_changed {
             self.announce();
@@ -52,8 +59,8 @@ impl Shared {
         }
         report.failed = self.failed.lock().clone();
         report.notice_secret = self.notice_secret.get().copied();
-        let (sightings, trunks) = self.sightings.lock().clone();
-        (report.sightings, report.trunks) = (sightings, Some(trunks));
+        let (sightings, trunks, peers) = self.sightings.lock().clone();
+        (report.sightings, report.trunks, report.peers) = (sightings, Some(trunks), peers);
         report.log_version = LogVersion::NEWEST;
         report.storage = self.storage_fault();
         if report.storage.as_ref().is_some_and(|fault| fault.kind == FaultKind::Diverged) {

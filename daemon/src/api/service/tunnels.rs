@@ -1,11 +1,14 @@
 //! Lists tunnel peers and this host's underlay links.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::compile::{Encapsulation, PathTable, PeerTable, UnderlayLinkTable};
-use bridge_model::topology::Kind;
+use bridge_model::reach::Sign;
+use bridge_model::topology::{Kind, Topology};
 use bridge_model::types::{Name, UnderlayId};
+use failover::comparison::PeerReport;
 use fwd::counters::{Owner, PortSnapshot, Snapshot};
 use proto::failure::Failure;
 use proto::{field, v1};
@@ -37,6 +40,37 @@ struct Counted {
     port: PortSnapshot,
     rates: v1::Rates,
     mac_entries: u64,
+}
+
+/// The signs of all peers, here and on the other gateways.
+struct GatewaySigns {
+    own: BTreeMap<Name, Sign>,
+    others: BTreeMap<Name, Arc<PeerReport>>,
+}
+
+impl GatewaySigns {
+    fn read(shared: &Shared, site: &SiteView, seen: &ProtocolView) -> Self {
+        let observed = shared.observed.lock();
+        let own = peers::all_signs(shared, site, seen, &peers::senders(site, &observed));
+        Self { own, others: observed.coverage.evidence.peer_reports(&site.view.host) }
+    }
+
+    fn of_others(&self, site: &Topology, peer: &Name) -> Vec<v1::PeerReach> {
+        let others = self.others.iter().filter(|(host, _)| *host != peer);
+        let state = |(host, report): (&Name, &Arc<PeerReport>)| {
+            let mut state = reach(host, report.sign(site, peer).unwrap_or(Sign::NoRoute));
+            if !report.signs.contains_key(peer) {
+                state.evidence.clear();
+            }
+            state
+        };
+        others.map(state).collect()
+    }
+}
+
+fn reach(host: &Name, sign: Sign) -> v1::PeerReach {
+    let (state, evidence) = (sign.reach().word().to_owned(), sign.word().to_owned());
+    v1::PeerReach { host: host.to_string(), state, evidence }
 }
 
 impl Sources<'_> {
@@ -95,7 +129,7 @@ impl Sources<'_> {
         }
     }
 
-    fn peer(&self, peer: &PeerTable, bridges: &BTreeSet<Name>) -> v1::Peer {
+    fn peer(&self, peer: &PeerTable, bridges: &BTreeSet<Name>, signs: &GatewaySigns) -> v1::Peer {
         let topology = &self.site.topology;
         let tunnel = self.site.tunnel(peer.name.as_str());
         let object = peers::object(topology, &peer.name);
@@ -113,7 +147,7 @@ impl Sources<'_> {
             Kind::Tunnel => v1::peer::Role::Foreign,
             _ => v1::peer::Role::Host,
         };
-        let state = match peers::state(&self.site.view, self.seen, peer) {
+        let state = match peers::state(self.site, self.seen, peer) {
             PeerState::Up => v1::peer::State::Up,
             PeerState::Down => v1::peer::State::Down,
             PeerState::Unresolved => v1::peer::State::Unresolved,
@@ -150,6 +184,8 @@ impl Sources<'_> {
             mac_entries,
             clear_time,
             rates: Some(rates),
+            reach: signs.own.get(&peer.name).map(|sign| reach(&self.site.view.host, *sign)),
+            gateways: signs.of_others(topology, &peer.name),
         }
     }
 
@@ -216,6 +252,7 @@ pub(super) fn tunnels(
     let (site, seen) = (shared.site(), shared.protocols.get());
     let total = since_clear(shared);
     let sources = Sources { shared, site: &site, seen: &seen, total, now: shared.now() };
+    let signs = GatewaySigns::read(shared, &site, &seen);
     let bridges = peers::bridges(&site.tables);
     let mut peers: Vec<_> = site
         .tables
@@ -227,7 +264,7 @@ pub(super) fn tunnels(
         .collect();
     peers.sort_by_key(|&(peer, _)| &peer.name);
     let peers: Vec<_> =
-        peers.into_iter().map(|(peer, bridges)| sources.peer(peer, bridges)).collect();
+        peers.into_iter().map(|(peer, bridges)| sources.peer(peer, bridges, &signs)).collect();
     match (wanted, peers.is_empty()) {
         (Some(name), true) => {
             Err(cluster::api::not_found(&format!("tunnel of this host to {name}")))

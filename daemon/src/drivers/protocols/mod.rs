@@ -38,6 +38,7 @@ use bridge_model::types::{
     BridgePortId, Epoch, Fid, InterfaceId, MacAddr, Name, PortId, Revision, SharedMap,
 };
 use cluster::inbox::Inbox;
+use failover::gateway::StepBack;
 use fwd::counters::{CounterSlots, Owner, PortSlot};
 use fwd::{LiveState, ProtocolFrame};
 use fwd_worker::{Links, Originator};
@@ -231,8 +232,8 @@ pub enum Report {
         interface: InterfaceId,
         change: MemberChange,
     },
-    /// `Down` if this host reaches no peer on the underlay while other gateways may; `Up` when it recovers.
-    Uplink(Link),
+    /// `Down` when this host steps back for other gateways, and `Up` when that ends.
+    Uplink(Link, StepBack),
 }
 
 /// A change in the state of a LAG member.

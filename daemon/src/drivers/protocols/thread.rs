@@ -3,6 +3,7 @@
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
+use bridge_model::compile::Link;
 use bridge_model::types::{BridgePortRef, InterfaceId};
 use cluster::inbox::Inbox;
 use failover::claims::Claim;
@@ -232,11 +233,13 @@ impl Thread {
             && links
                 .iter()
                 .all(|link| self.lags.egress_if_up(link.interface, &self.links).is_none());
-        let (hold, link) = (self.uplink.hold(), self.uplink.link());
+        let (hold, before) = (self.uplink.hold(), self.uplink.step_back());
         let peers = (&self.facts.table, &self.underlay.peers, &self.underlay.machine);
         self.uplink.follow(self.clock.now(), has_no_link, peers, &self.leases);
-        if link != self.uplink.link() {
-            self.report(Report::Uplink(self.uplink.link()));
+        match (before, self.uplink.step_back()) {
+            (None, Some(why)) => self.report(Report::Uplink(Link::Down, why)),
+            (Some(why), None) => self.report(Report::Uplink(Link::Up, why)),
+            _ => {}
         }
         hold != self.uplink.hold()
     }

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::compile::{Link, PeerTable, UnderlayTable};
+use bridge_model::reach::Reach;
 use bridge_model::types::{Name, SharedVec};
-use failover::gateway::{Isolation, LagHold, Peer, Reach, Underlay};
+use failover::gateway::{Isolation, LagHold, Peer, StepBack, Underlay};
 use fwd::underlay::AtomicPeer;
 use protocols::lacp::Hold;
 use protocols::underlay::{Machine, PeerView};
@@ -18,7 +19,7 @@ use crate::drivers::failover::LeaseKeeper;
 #[derive(Debug, Default)]
 pub(super) struct Uplink {
     hold: Option<Hold>,
-    link: Link,
+    step_back: Option<StepBack>,
     /// Whether any peer has answered since startup.
     was_answered: bool,
     /// Whether the last report to the gateway was of a healthy underlay.
@@ -36,14 +37,14 @@ impl Uplink {
         self.hold
     }
 
-    /// Returns `Down` if other gateways should forward in place of this one.
-    pub(super) const fn link(&self) -> Link {
-        self.link
+    /// Returns the reason, if any, why other gateways should forward in place of this one.
+    pub(super) const fn step_back(&self) -> Option<StepBack> {
+        self.step_back
     }
 
     /// Whether the underlay is healthy, so that no timer of the gateway depends on further reports.
     pub(super) fn is_settled(&self) -> bool {
-        self.is_healthy && self.hold.is_none() && self.reach != Reach::Silent
+        self.is_healthy && self.hold.is_none() && self.reach != Reach::NotReached
     }
 
     /// Re-evaluates underlay health. `has_no_link` means that no underlay link has carrier.
@@ -68,14 +69,18 @@ impl Uplink {
             !self.has_bfd && peers.clone().any(|peer| peer.is_up) || !Peer::are_lost(peers.clone());
         let has_started = self.was_answered || table.peers.is_empty();
         let controller = if keeper.is_last_resort() { Link::Down } else { Link::Up };
-        let is_healthy = has_started && controller == Link::Up && !has_no_link && reaches_peer;
+        let is_healthy = has_started
+            && controller == Link::Up
+            && !has_no_link
+            && reaches_peer
+            && !keeper.is_outdone();
         let reach = match machine.gets_replies(now) {
-            Some(true) => Reach::Answered,
-            Some(false) => Reach::Silent,
+            Some(true) => Reach::Reached,
+            Some(false) => Reach::NotReached,
             None => Reach::Unknown,
         };
         let is_steady =
-            std::mem::replace(&mut self.reach, reach) == reach && reach != Reach::Silent;
+            std::mem::replace(&mut self.reach, reach) == reach && reach != Reach::NotReached;
         let was_healthy = std::mem::replace(&mut self.is_healthy, is_healthy);
         if was_healthy && is_healthy && is_steady && self.hold.is_none() {
             return;
@@ -89,9 +94,9 @@ impl Uplink {
             controller,
         };
         self.was_answered |= underlay.is_answered;
-        let Isolation { link, hold } =
+        let Isolation { step_back, hold } =
             keeper.enter(|gateway, now| gateway.follow_underlay(now, underlay));
-        self.link = link;
+        self.step_back = step_back;
         self.hold = hold.map(|hold| match hold {
             LagHold::Starting => Hold::Starting,
             LagHold::Isolated => Hold::UplinkLost,

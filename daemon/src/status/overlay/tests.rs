@@ -1,6 +1,7 @@
 use std::sync::Arc;
 
 use bridge_model::compile::compile;
+use bridge_model::reach::Echo;
 use bridge_model::types::{MacAddr, UnderlayId};
 use protocols::underlay::{BfdView, Hops, PathMtuState, PathMtuView, PathState, PeerView};
 use wire::bfd::{Diagnostic, State};
@@ -96,7 +97,19 @@ fn unresolved_next_hop_is_reported_after_a_grace_period() {
     }
     show(&shared, vec![neighbor(NeighborState::Failed, 0)]);
     let message = &found(&shared)[0].message;
-    assert!(message.contains("use it: 1, without another path: 1"), "{message}");
+    assert_eq!(message, "gw-b (192.0.2.2) does not answer ARP requests on %up0:40");
+}
+
+#[test]
+fn silent_vtep_is_named_unless_its_tunnel_is_set_down() {
+    let silent =
+        NeighborView { ip: "192.0.2.9".parse().unwrap(), ..neighbor(NeighborState::Failed, 0) };
+    for (admin, is_named) in [("up", true), ("down", false)] {
+        let site = SITE.replace("198.51.100.9", &format!("192.0.2.9, admin: {admin}"));
+        let shared = host(&site, &["up0", "vm1", "vm2"]);
+        show(&shared, vec![silent]);
+        assert_eq!(found(&shared).iter().any(|one| one.message.starts_with("far (")), is_named);
+    }
 }
 
 #[test]
@@ -133,8 +146,8 @@ fn expired(peer: &str, hops: Hops) -> Condition {
         peer_is_up: false,
     };
     let path_mtu = PathMtuView { mtu: 1500, link_mtu: 1500, state: PathMtuState::Unknown };
-    let peer =
-        PeerView { name: peer.parse().unwrap(), bfd: Some(session), path_mtu, paths: Vec::new() };
+    let (name, paths, echo) = (peer.parse().unwrap(), Vec::new(), Echo::None);
+    let peer = PeerView { name, bfd: Some(session), path_mtu, paths, echo, lag: Duration::ZERO };
     shared.protocols.publish(ProtocolView { peers: vec![peer], ..ProtocolView::default() });
     found(&shared).remove(0)
 }
@@ -219,6 +232,8 @@ fn with_paths(paths: [(PathState, u16); 2]) -> Shared {
         bfd: None,
         path_mtu: PathMtuView { mtu, link_mtu: 1500, state: PathMtuState::Confirmed },
         paths: paths.into_iter().zip([253, 254]).map(path).collect(),
+        echo: Echo::Answered,
+        lag: Duration::ZERO,
     };
     shared.protocols.publish(ProtocolView { peers: vec![peer], ..ProtocolView::default() });
     shared

@@ -9,7 +9,7 @@ type Layers = &'static [&'static [&'static str]];
 const BRIDGE_MODEL: Layers = &[
     &["fnv", "nearest", "text"],
     &["types"],
-    &["catalog", "key", "lacp", "suppression", "switchover"],
+    &["catalog", "key", "lacp", "reach", "suppression", "switchover"],
     // One layer, because each field of an object is declared together with its key in the site file.
     &["site", "topology"],
     &["assignment", "election", "vtep_setup"],
@@ -42,12 +42,13 @@ const FWD: Layers = &[
 ];
 
 const FAILOVER: Layers = &[
-    &["host", "lap", "switch_port", "timing", "vids"],
+    &["host", "lap", "onsets", "switch_port", "timing", "vids"],
     &["heartbeat", "switchover"],
     // One layer, because the lease thread owns all three.
     &["lease", "member", "paths"],
     &["assignment", "claims"],
     &["coordinator", "probing"],
+    &["comparison"],
     &["gateway", "spof"],
     &["announce", "coverage"],
     &["readiness", "rebalance", "transit"],

@@ -91,6 +91,43 @@ fn vlan_for_which_the_controller_names_no_vtep_leads_nowhere() {
 }
 
 #[test]
+fn vlan_whose_peers_are_gone_does_not_pass() {
+    let scene = Scene::new(&with_vtep("vnis: all")).trunk("ta", LegState::NoTunnel, &[10]);
+
+    scene.says("1 of 2 VLANs pass; 10 may be down: a reaches no compute host or VTEP for it");
+}
+
+#[test]
+fn gateway_that_lacks_vteps_is_no_backup_and_keeps_its_own_vlans() {
+    let scene = Scene::new(&with_vtep("vnis: all")).trunk("tb", LegState::Lacking, &[10, 20]);
+    let coverage = coverage(&scene);
+    let state = |vid| coverage.verdict(&name("gw"), VlanId::new(vid).unwrap()).unwrap().state;
+
+    assert_eq!([state(10), state(20)], [VlanState::NoBackup, VlanState::Redundant]);
+}
+
+#[test]
+fn planned_move_avoids_a_gateway_that_is_behind_before_status_says_so() {
+    let scene = Scene::new(&with_vtep("vnis: all")).trunk("tb", LegState::Passing, &[10]);
+    let mut evidence = scene.evidence();
+    let peers = crate::comparison::PeerReport { behind: vlans(&[10]), ..Default::default() };
+    evidence.reports.get_mut(&name("b")).unwrap().peers = Some(Arc::new(peers));
+
+    let shown = Monitor::default().evaluate(Duration::ZERO, &scene.state, evidence.clone());
+    assert_eq!(shown.worst(), Some(VlanState::Redundant));
+    let planned = Coverage::of(&scene.state, evidence);
+    assert_eq!(planned.vlans(|one| !one.survives_without(&name("a"))), vlans(&[10]));
+}
+
+#[test]
+fn vlan_whose_vteps_only_the_sibling_has_is_down_and_does_not_lead_nowhere() {
+    let site = with_vtep("vnis: 99").replace("kind: vxlan", "kind: vxlan, controlPlane: evpn");
+    let scene = Scene::new(&site).without_vteps(&[20]).trunk("tb", LegState::CutOff, &[20]);
+
+    scene.says("1 of 2 VLANs pass; 20 is down: b reaches no VTEP for it, unlike another gateway");
+}
+
+#[test]
 fn waiting_vlans_name_the_host_to_start() {
     let scene = Scene::new(PAIR).without("b");
     let mut conditions = coverage(&scene).conditions().into_iter();

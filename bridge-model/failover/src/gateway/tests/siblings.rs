@@ -1,8 +1,8 @@
 //! Tests of two gateways that exchange claims.
 
 use bridge_model::compile::Verdicts;
+use bridge_model::reach::Reach::{self, NotReached, Reached, Unknown};
 
-use super::Reach::{Answered, Silent, Unknown};
 use super::*;
 use crate::claims::{Received, Source};
 
@@ -29,7 +29,7 @@ impl Pair {
             bench
         });
         let mut pair = Self { now: NOW, benches, carrier: Link::Up, has_lost_peer: false };
-        pair.run([Answered; 2], STEP * 100);
+        pair.run([Reached; 2], STEP * 100);
         pair
     }
 
@@ -75,62 +75,78 @@ fn limit() -> Duration {
 #[test]
 fn silent_gateway_steps_back_at_the_time_limit_and_returns_with_an_answer() {
     let mut pair = Pair::new();
-    assert_eq!(pair.run([Silent, Answered], limit().saturating_sub(STEP)), [false; 2]);
-    assert_eq!(pair.run([Silent, Answered], STEP), [true, false]);
-    assert_eq!(pair.run([Silent, Silent], limit() * 2), [true, false], "nothing moves back");
-    assert_eq!(pair.run([Answered, Silent], STEP), [false; 2]);
+    assert_eq!(pair.run([NotReached, Reached], limit().saturating_sub(STEP)), [false; 2]);
+    assert_eq!(pair.run([NotReached, Reached], STEP), [true, false]);
+    assert_eq!(
+        pair.run([NotReached, NotReached], limit() * 2),
+        [true, false],
+        "nothing moves back"
+    );
+    assert_eq!(pair.run([Reached, NotReached], STEP), [false; 2]);
 }
 
 #[test]
 fn gateway_stays_unless_its_sibling_has_answers_all_the_time() {
     let mut pair = Pair::new();
-    for sibling in [Silent, Unknown, Silent] {
-        assert_eq!(pair.run([Silent, Answered], limit() * 3 / 4), [false; 2]);
-        assert_eq!(pair.run([Silent, sibling], limit() / 2), [false; 2]);
+    for sibling in [NotReached, Unknown, NotReached] {
+        assert_eq!(pair.run([NotReached, Reached], limit() * 3 / 4), [false; 2]);
+        assert_eq!(pair.run([NotReached, sibling], limit() / 2), [false; 2]);
     }
-    assert_eq!(pair.run([Silent, Silent], limit() * 2), [false; 2]);
+    assert_eq!(pair.run([NotReached, NotReached], limit() * 2), [false; 2]);
     assert!(!pair.is_silent());
 }
 
 #[test]
 fn stall_does_not_count_as_silence() {
     let mut pair = Pair::new();
-    pair.run([Silent, Answered], STEP);
+    pair.run([NotReached, Reached], STEP);
     for _ in 0..1000 {
         pair.now += STEP;
-        pair.step(1, Answered);
+        pair.step(1, Reached);
     }
-    assert_eq!(pair.run([Silent, Answered], limit() / 2), [false; 2]);
+    assert_eq!(pair.run([NotReached, Reached], limit() / 2), [false; 2]);
 }
 
 #[test]
 fn silent_gateway_names_the_fault_but_stays_while_its_sibling_is_drained() {
     let mut pair = Pair::new();
     pair.benches[1].gateway.handle(pair.now, Event::Set(Setting::Drained(true)));
-    assert_eq!(pair.run([Silent, Answered], limit() * 2), [false; 2]);
+    assert_eq!(pair.run([NotReached, Reached], limit() * 2), [false; 2]);
     assert!(pair.is_silent());
 
     pair.benches[1].gateway.handle(pair.now, Event::Set(Setting::Drained(false)));
-    assert_eq!(pair.run([Silent, Answered], STEP * 2), [true, false]);
+    assert_eq!(pair.run([NotReached, Reached], STEP * 2), [true, false]);
+}
+
+#[test]
+fn outdone_gateway_steps_back_only_while_its_successor_could_forward() {
+    let mut pair = Pair::new();
+    let moves = Moves { successors: [name("gw-b")].into(), ..Moves::default() };
+    pair.benches[0].gateway.handle(pair.now, Event::Compared(moves));
+    for is_drained in [false, true, false] {
+        pair.benches[1].gateway.handle(pair.now, Event::Set(Setting::Drained(is_drained)));
+        pair.run([Reached; 2], STEP * 2);
+        assert_eq!(pair.benches[0].gateway.uplink.link == Link::Up, is_drained);
+    }
 }
 
 #[test]
 fn underlay_without_carrier_is_not_called_silent() {
     let mut pair = Pair { carrier: Link::Down, ..Pair::new() };
-    pair.run([Silent, Answered], limit() * 2);
+    pair.run([NotReached, Reached], limit() * 2);
     assert!(!pair.is_silent());
 }
 
 #[test]
 fn gateway_with_answers_does_not_step_back_for_a_silent_one() {
     let mut pair = Pair { has_lost_peer: true, ..Pair::new() };
-    assert_eq!(pair.run([Answered; 2], limit()), [false, true]);
-    assert_eq!(pair.run([Silent, Answered], limit() + STEP), [true, false]);
+    assert_eq!(pair.run([Reached; 2], limit()), [false, true]);
+    assert_eq!(pair.run([NotReached, Reached], limit() + STEP), [true, false]);
 }
 
 #[test]
 fn r6_forwarder_announces_its_vlans_again_when_its_underlay_returns() {
-    for (carrier, reach) in [(Link::Down, Unknown), (Link::Up, Silent)] {
+    for (carrier, reach) in [(Link::Down, Unknown), (Link::Up, NotReached)] {
         let mut pair = Pair::new();
         let bench = &mut pair.benches[0];
         bench.set_lease(10, NOW);
@@ -140,9 +156,9 @@ fn r6_forwarder_announces_its_vlans_again_when_its_underlay_returns() {
         assert_eq!([bench.announced(), bench.announced()], [only(10), Vids::new()]);
 
         pair.carrier = carrier;
-        pair.run([reach, Silent], STEP * 10);
+        pair.run([reach, NotReached], STEP * 10);
         pair.carrier = Link::Up;
-        pair.run([Answered; 2], STEP);
+        pair.run([Reached; 2], STEP);
 
         assert_eq!(pair.benches[0].announced(), only(10));
     }
@@ -164,7 +180,7 @@ fn stop_waits_for_a_sibling_that_is_not_yet_the_backup() {
     for is_drained in [false, true] {
         let mut pair = Pair::new();
         pair.benches[1].gateway.handle(pair.now, Event::Set(Setting::Drained(is_drained)));
-        pair.run([Answered; 2], STEP * 100);
+        pair.run([Reached; 2], STEP * 100);
         let bench = &mut pair.benches[0];
         bench.commit(assignment(2, [(10, unbacked(HERE))]), Some(paired(1)));
         bench.set_lease(10, NOW);

@@ -32,6 +32,8 @@ pub(crate) enum Kind {
     UnderlayMute,
     /// Like `Blackhole`, for received frames only.
     UnderlayDeaf,
+    /// The host's underlay switch has lost its uplink. Hosts with this fault share that switch.
+    UnderlayRack,
     Drain,
     ForcedDrain,
     Undrain,

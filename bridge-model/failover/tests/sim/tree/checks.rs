@@ -188,7 +188,7 @@ fn check_period(world: &mut World, period: std::ops::Range<u64>, status_from: u6
         for vlan in 0..2 {
             if world.tree_excuse(vlan).is_none() {
                 let mut verdict = traffic_passes(world, vlan);
-                if world.now >= status_from && !world.last_gateway_has_failed(vlan).0 {
+                if world.now >= status_from {
                     verdict = verdict.and_then(|()| status_is_true(world, vlan));
                 }
                 verdict.or_else(|violation| world.hand_back_excuse().map(drop).ok_or(violation))?;

@@ -1,8 +1,12 @@
-//! The test whether any next hop replies, for IPv4 and IPv6.
+//! What shows whether peers are reached: the replies of any next hop, and the fate of pings. For IPv4 and IPv6.
 
 use bridge_model::compile::PeerTable;
+use bridge_model::reach::Echo;
+use wire::ip::{Header, PROTOCOL_ICMP, PROTOCOL_ICMPV6};
+use wire::neighbor::icmpv6_checksum;
+use wire::{checksum, ethernet};
 
-use super::world::{MS, S, World, link, peer, table, watched};
+use super::world::{MS, S, World, link, peer, routed, router_mac, table, watched};
 
 const FAMILIES: [(&str, &str); 2] = [("192.0.2.", "/24"), ("2001:db8::", "/64")];
 
@@ -78,4 +82,62 @@ fn result_is_unknown_while_only_bfd_passes_or_the_test_is_off() {
     world.until(S, |world| gets_replies(world) == Some(true));
     world.hosts[0].machine.set_reach_test(world.now, false);
     assert_eq!(gets_replies(&world), None);
+}
+
+/// Lets the router of a [`routed`] world return host 0's last ping with this code.
+fn return_ping(world: &mut World, table: &bridge_model::compile::UnderlayTable, code: u8) {
+    let (router, us) = (table.peers[0].paths[0].next_hop, table.peers[0].local);
+    let pings = world.hosts[0].sent.iter().map(|(_, _, frame)| frame);
+    let ping = pings.rev().find(|frame| frame.len() > 1000).unwrap();
+    let mut message =
+        [&[if us.is_ipv4() { 3 } else { 1 }, code, 0, 0, 0, 0, 0, 0], &ping[14..114]].concat();
+    let (sum, protocol) = if us.is_ipv4() {
+        (checksum::internet(&message), PROTOCOL_ICMP)
+    } else {
+        (icmpv6_checksum(router, us, &message), PROTOCOL_ICMPV6)
+    };
+    message[2..4].copy_from_slice(&sum.to_be_bytes());
+    let packet = Header::new(router, us, protocol, 64).packet(&message).unwrap();
+    let ether_type = u16::from_be_bytes([ping[12], ping[13]]);
+    world.inject(
+        0,
+        0,
+        &ethernet::build(table.links[0].mac, router_mac(0), &[], ether_type, &packet),
+    );
+}
+
+#[test]
+fn router_without_a_way_to_a_peer_counts_and_a_filter_does_not() {
+    for (family, prohibited, no_neighbor) in [(4, 13, 1), (6, 1, 3)] {
+        let (mut world, [table, _]) = routed(family, None, 1500);
+        world.run(5 * S);
+        let lag = world.view(0).lag;
+        assert_eq!(world.view(0).echo, Echo::Answered);
+
+        let end_hosts = std::mem::take(&mut world.routers[0].end_hosts);
+        world.until(lag, |world| world.view(0).echo == Echo::None);
+        return_ping(&mut world, &table, prohibited);
+        assert_eq!(world.view(0).echo, Echo::None);
+        return_ping(&mut world, &table, no_neighbor);
+        assert_eq!(world.view(0).echo, Echo::Unreachable);
+        world.until(lag, |world| world.view(0).echo == Echo::None);
+
+        return_ping(&mut world, &table, no_neighbor);
+        world.routers[0].end_hosts = end_hosts;
+        world.until(lag, |world| world.view(0).echo == Echo::Answered);
+    }
+}
+
+#[test]
+fn peer_on_the_link_is_found_gone_and_back_within_its_lag() {
+    for count in [2, 100, 220] {
+        let mut world = world(FAMILIES[0], count, |peer| peer);
+        world.run(60 * S);
+        for is_running in [false, true] {
+            let lag = world.view(0).lag;
+            world.hosts[1].is_running = is_running;
+            world.until(lag, |world| world.neighbor(0).is_silent != is_running);
+            world.run(60 * S);
+        }
+    }
 }
