@@ -93,7 +93,7 @@ pub fn links_at_risk(before: &Topology, after: &Topology) -> BTreeSet<LinkKey> {
     let links = before.vlan_links.diff(&after.vlan_links).into_iter();
     let links = links.filter_map(|(key, old, _)| old.map(|_| key));
     let tunnels = before.tunnels.diff(&after.tunnels).into_iter().filter_map(|(_, old, _)| old);
-    let carried = tunnels.flat_map(|tunnel| before.bridges_of_tunnel(tunnel)).map(|it| &it.name);
+    let carried = before.bridges_of_tunnels(tunnels);
     let changed = before.bridges.diff(&after.bridges).into_iter().map(|(name, ..)| name);
     let bridges: BTreeSet<&Name> = changed.chain(carried).collect();
     links.chain(bridges.into_iter().flat_map(|name| index.links_of_bridge(name))).cloned().collect()

@@ -1,6 +1,6 @@
 //! Checks that each flood group can be joined, and that all its VTEPs use the same encapsulation.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use super::check::{Errors, ref_to};
@@ -33,6 +33,19 @@ impl Topology {
                 errors.push(OverlayError::GroupWithoutVni { object, spot }.into());
             }
         }
+        if self.may_flood_into_two_zones() {
+            self.check_zones_of_groups(errors);
+        }
+    }
+
+    /// A quick test that spares most sites a visit to every pair of tunnel and bridge.
+    fn may_flood_into_two_zones(&self) -> bool {
+        let joining = self.tunnels.values().filter(|tunnel| !tunnel.ingress_replication);
+        joining.map(|tunnel| &tunnel.zone).collect::<BTreeSet<_>>().len() > 1
+            && self.bridges.values().any(|bridge| bridge.flood_group.is_some())
+    }
+
+    fn check_zones_of_groups(&self, errors: &mut Errors) {
         let mut first: BTreeMap<&Name, &Tunnel> = BTreeMap::new();
         for tunnel in self.tunnels.values() {
             for bridge in self.flooded_by_group(tunnel) {

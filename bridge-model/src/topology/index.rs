@@ -1,6 +1,7 @@
 //! A reverse index of a site's references: the ports of a bridge, the zones of a host, and so on.
 
 mod relation;
+mod vni_ranges;
 
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -8,7 +9,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use rpds::RedBlackTreeMapSync;
 
 use self::relation::Relation;
-use super::{Binding, LinkKey, StaticKey, Topology, VlanSet, VniSet};
+use self::vni_ranges::VniRanges;
+use super::{Binding, LinkKey, StaticKey, Topology, Tunnel, VlanSet, VniSet};
 use crate::types::{Name, VlanId, Vni};
 
 /// The reverse references of one site. Every list is sorted. An object is listed even if the object that it refers to
@@ -31,8 +33,7 @@ pub struct Index {
     lags_by_member: Relation<Binding, Name>,
     /// The tunnels that name a bridge in `bridges`.
     tunnels_by_bridge: Relation<Name, Name>,
-    /// The `vnis` of the tunnels that have any.
-    vnis_by_tunnel: RedBlackTreeMapSync<Name, VniSet>,
+    vni_ranges: Arc<VniRanges>,
     tunnels_by_zone: Relation<Name, Name>,
     zones_by_host: Relation<Name, Name>,
     bridges_by_vni: Relation<Vni, Name>,
@@ -129,7 +130,8 @@ impl Index {
     pub fn attachment_count(&self, bridge: &Name) -> usize {
         self.ports_by_bridge.count(bridge)
             + self.links_by_bridge.count(bridge)
-            + self.tunnels_of_bridge(bridge).count()
+            + self.tunnels_only_naming(bridge).count()
+            + self.selectable_vni(bridge).map_or(0, |vni| self.vni_ranges.count(vni))
     }
 
     /// The trunks of a gateway bridge.
@@ -159,7 +161,7 @@ impl Index {
 
     /// The tunnels that carry a bridge.
     pub fn tunnels_of_bridge(&self, bridge: &Name) -> impl Iterator<Item = &Name> + use<'_> {
-        let vni = self.has_vni_ranges().then(|| self.site.bridges.get(bridge)?.vni).flatten();
+        let vni = self.selectable_vni(bridge);
         let mut named = self.tunnels_by_bridge.of(bridge).peekable();
         let mut selecting = vni.into_iter().flat_map(|vni| self.tunnels_of_vni(vni)).peekable();
         std::iter::from_fn(move || {
@@ -172,13 +174,41 @@ impl Index {
 
     /// The tunnels that have a VNI in `vnis`.
     pub fn tunnels_of_vni(&self, vni: Vni) -> impl Iterator<Item = &Name> + use<'_> {
-        let tunnels = self.vnis_by_tunnel.iter().filter(move |(_, vnis)| vnis.contains(vni));
-        tunnels.map(|(name, _)| name)
+        self.vni_ranges.tunnels(vni)
+    }
+
+    /// How many tunnels of a zone have a VNI in `vnis`.
+    pub(crate) fn tunnel_count_of_vni(&self, zone: &Name, vni: Vni) -> usize {
+        self.vni_ranges.count_in(zone, vni)
+    }
+
+    /// The tunnels that carry a bridge by its name, and not by its VNI too.
+    pub(crate) fn tunnels_only_naming(
+        &self,
+        bridge: &Name,
+    ) -> impl Iterator<Item = &Tunnel> + use<'_> {
+        let vni = self.selectable_vni(bridge);
+        let named = self.tunnels_by_bridge.of(bridge).map(|name| &self.site.tunnels[name]);
+        named.filter(move |tunnel| !vni.is_some_and(|vni| tunnel.vnis.contains(vni)))
+    }
+
+    /// The VNI of a bridge, unless no tunnel has `vnis`.
+    fn selectable_vni(&self, bridge: &Name) -> Option<Vni> {
+        self.has_vni_ranges().then(|| self.site.bridges.get(bridge)?.vni).flatten()
+    }
+
+    /// The bridges whose VNI is in `vnis`, by VNI.
+    pub(super) fn bridges_in<'a>(&'a self, vnis: &'a VniSet) -> impl Iterator<Item = &'a Name> {
+        vnis.ranges().iter().flat_map(move |&(first, last)| {
+            let from =
+                Vni::new(first).into_iter().flat_map(|it| self.bridges_by_vni.pairs_from(it));
+            from.take_while(move |(vni, _)| vni.get() <= last).map(|(_, bridge)| bridge)
+        })
     }
 
     /// Whether any tunnel has `vnis`.
     pub fn has_vni_ranges(&self) -> bool {
-        !self.vnis_by_tunnel.is_empty()
+        !self.vni_ranges.is_empty()
     }
 
     /// The tunnels of a zone.
@@ -237,13 +267,14 @@ impl Index {
         for (name, old, new) in before.lags.diff(&site.lags) {
             self.lags_by_member.update((old, new), |lag| paired(&lag.members, name));
         }
+        let mut has_new_ranges = false;
         for (name, old, new) in before.tunnels.diff(&site.tunnels) {
             self.tunnels_by_bridge.update((old, new), |tunnel| paired(&tunnel.bridges, name));
-            match new.filter(|tunnel| !tunnel.vnis.is_empty()) {
-                Some(tunnel) => self.vnis_by_tunnel.insert_mut(name.clone(), tunnel.vnis.clone()),
-                None => _ = self.vnis_by_tunnel.remove_mut(name),
-            }
+            has_new_ranges |= old.iter().chain(&new).any(|tunnel| !tunnel.vnis.is_empty());
             self.tunnels_by_zone.update((old, new), |tunnel| paired([&tunnel.zone], name));
+        }
+        if has_new_ranges {
+            self.vni_ranges = Arc::new(VniRanges::new(site.tunnels.values()));
         }
         for (name, old, new) in before.tunnel_zones.diff(&site.tunnel_zones) {
             self.zones_by_host.update((old, new), |zone| paired(&zone.hosts, name));

@@ -1,5 +1,6 @@
 //! The objects of the overlay: hosts with their underlay links and routes, tunnel zones, and tunnels.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
@@ -440,8 +441,36 @@ impl Topology {
     /// The bridges of this site that a tunnel carries, each once.
     pub fn bridges_of_tunnel<'a>(&'a self, tunnel: &'a Tunnel) -> impl Iterator<Item = &'a Bridge> {
         let named = tunnel.bridges.iter().filter_map(|name| self.bridges.get(name));
-        let candidates = (!tunnel.vnis.is_empty()).then(|| self.bridges.values());
-        let selected = candidates.into_iter().flatten().filter(|bridge| tunnel.selects(bridge));
-        named.filter(|bridge| !tunnel.selects(bridge)).chain(selected)
+        named.filter(|bridge| !tunnel.selects(bridge)).chain(self.bridges_with_vnis(&tunnel.vnis))
+    }
+
+    /// The bridges of this site that any of these tunnels carries. The cost does not grow with the pairs of the two.
+    pub fn bridges_of_tunnels<'a>(
+        &'a self,
+        tunnels: impl IntoIterator<Item = &'a Tunnel>,
+    ) -> BTreeSet<&'a Name> {
+        let (mut bridges, mut vnis) = (BTreeSet::new(), Vec::new());
+        for tunnel in tunnels {
+            bridges.extend(tunnel.bridges.iter().filter(|name| self.bridges.contains_key(*name)));
+            vnis.push(tunnel.vnis.clone());
+        }
+        let selected = self.bridges_with_vnis(&vnis.into_iter().collect());
+        bridges.extend(selected.into_iter().map(|bridge| &bridge.name));
+        bridges
+    }
+
+    /// The bridges whose VNI is in `vnis`, by name.
+    pub(crate) fn bridges_with_vnis(&self, vnis: &VniSet) -> Vec<&Bridge> {
+        if vnis.is_empty() {
+            return Vec::new();
+        }
+        // For more than a small share of the bridges, a scan is faster than looking each up.
+        let (index, few) = (self.index(), self.bridges.len() / 16);
+        if index.bridges_in(vnis).nth(few).is_some() {
+            let is_selected = |bridge: &&Bridge| bridge.vni.is_some_and(|vni| vnis.contains(vni));
+            return self.bridges.values().filter(is_selected).collect();
+        }
+        let names: BTreeSet<&Name> = index.bridges_in(vnis).collect();
+        names.into_iter().filter_map(|name| self.bridges.get(name)).collect()
     }
 }

@@ -63,15 +63,15 @@ impl Extent {
         let up_or_down = old.view.peers_down.symmetric_difference(&new.view.peers_down);
         let (was, is) = (&old.view.avoided_links, &new.view.avoided_links);
         let rerouted = was.keys().chain(is.keys()).filter(|peer| was.get(*peer) != is.get(*peer));
+        let mut tunnels = Vec::new();
         for peer in up_or_down.chain(rerouted).chain(new.peers.changed(old.peers)) {
             if is_gateway(peer) {
                 return None;
             }
             extent.add_access_ports_of(new.site, peer);
-            let tunnel = new.site.tunnels.get(peer).into_iter();
-            let carried = tunnel.flat_map(|tunnel| new.site.bridges_of_tunnel(tunnel));
-            extent.bridges.extend(carried.map(|bridge| bridge.name.clone()));
+            tunnels.extend(new.site.tunnels.get(peer));
         }
+        extent.bridges.extend(new.site.bridges_of_tunnels(tunnels).into_iter().cloned());
         for domain in new.numbering.flushed_since(old.numbering) {
             match domain {
                 Domain::Transit(gateway, vid) => extent.vids_mut(gateway).insert(*vid),
@@ -133,14 +133,7 @@ impl Extent {
         for (_, was, is) in old.access_ports.diff(&new.access_ports) {
             self.bridges.extend(was.into_iter().chain(is).map(|port| port.bridge.clone()));
         }
-        for (_, was, is) in old.tunnels.diff(&new.tunnels) {
-            let [before, now]: [BTreeSet<&Name>; 2] = [(old, was), (new, is)].map(|(site, one)| {
-                let carried = one.into_iter().flat_map(|one| site.bridges_of_tunnel(one));
-                carried.map(|bridge| &bridge.name).collect()
-            });
-            let touched = if is_same_endpoint(was, is) { &before ^ &now } else { &before | &now };
-            self.bridges.extend(touched.into_iter().cloned());
-        }
+        self.add_tunnels(old, new);
         for (key, was, is) in old.vlan_links.diff(&new.vlan_links) {
             self.bridges.extend(was.into_iter().chain(is).map(|link| link.bridge.clone()));
             if is.is_none() {
@@ -152,6 +145,26 @@ impl Extent {
                 self.vids_mut(&key.gateway_bridge).insert(key.vid);
             }
         }
+    }
+
+    /// Adds the bridges that a changed tunnel enters or leaves, or all its bridges if its endpoint has changed.
+    fn add_tunnels(&mut self, old: &Topology, new: &Topology) {
+        let mut vnis = Vec::new();
+        for (_, was, is) in old.tunnels.diff(&new.tunnels) {
+            let [before, now]: [BTreeSet<&Name>; 2] =
+                [was, is].map(|one| one.into_iter().flat_map(|one| &one.bridges).collect());
+            let [had, has] = [was, is].map(|one| one.map(|it| it.vnis.clone()).unwrap_or_default());
+            let (names, ranges) = if is_same_endpoint(was, is) {
+                (&before ^ &now, [had.difference(&has), has.difference(&had)])
+            } else {
+                (&before | &now, [had, has])
+            };
+            self.bridges.extend(names.into_iter().cloned());
+            vnis.extend(ranges);
+        }
+        // A bridge whose VNI differs in `old` has changed itself.
+        let selected = new.bridges_with_vnis(&vnis.into_iter().collect());
+        self.bridges.extend(selected.into_iter().map(|bridge| bridge.name.clone()));
     }
 
     fn add_blocks(

@@ -6,7 +6,7 @@ use super::capacity::ACCESS_PORTS_MAX;
 use super::rules::is_controlled;
 use super::{Problem, Warning};
 use crate::topology::{Bridge, GatewayBridge, Index, Kind, Topology, TrunkPort};
-use crate::types::Name;
+use crate::types::{Name, Vni};
 
 /// The hosts that one bridge spans. Empty if the bridge no longer exists.
 #[derive(Default)]
@@ -99,8 +99,8 @@ impl<'a> Spans<'a> {
             }
             carried_links += usize::from(is_carried);
         }
-        if bridge.vni.is_some() {
-            self.add_tunnels(name, &mut span, carried_links);
+        if let Some(vni) = bridge.vni {
+            self.add_tunnels(name, vni, &mut span, carried_links);
         } else if ports.is_empty() && carried_links == 1 {
             span.is_edge = span.hosts.keys().all(|host| is_controlled(site, index, host, false));
         }
@@ -108,7 +108,7 @@ impl<'a> Spans<'a> {
     }
 
     /// Adds tunnel peers to a span. Two hosts share at most one zone, so counting per zone suffices.
-    fn add_tunnels(&self, bridge: &Name, span: &mut Span<'a>, carried_links: usize) {
+    fn add_tunnels(&self, bridge: &Name, vni: Vni, span: &mut Span<'a>, carried_links: usize) {
         // The number of the bridge's hosts and of its external VTEPs, per zone.
         let mut in_zones: BTreeMap<&Name, (usize, usize)> = BTreeMap::new();
         for (host, on_host) in &mut span.hosts {
@@ -117,8 +117,11 @@ impl<'a> Spans<'a> {
                 in_zones.entry(zone).or_default().0 += 1;
             }
         }
-        for tunnel in self.index.tunnels_of_bridge(bridge) {
-            in_zones.entry(&self.site.tunnels[tunnel].zone).or_default().1 += 1;
+        for (zone, (_, endpoints)) in &mut in_zones {
+            *endpoints = self.index.tunnel_count_of_vni(zone, vni);
+        }
+        for tunnel in self.index.tunnels_only_naming(bridge) {
+            in_zones.entry(&tunnel.zone).or_default().1 += 1;
         }
         for on_host in span.hosts.values_mut() {
             for (hosts, endpoints) in on_host.zones.iter().map(|zone| in_zones[zone]) {

@@ -127,9 +127,11 @@ impl<'a> Search<'a> {
         let mut zones = BTreeSet::new();
         for tunnel in versions(&before.tunnels, &site.tunnels) {
             self.stale.add(Kind::Tunnel, [&tunnel.name]);
-            self.stale.bridges.extend(site.bridges_of_tunnel(tunnel).map(|bridge| &bridge.name));
             zones.insert(&tunnel.zone);
         }
+        self.stale
+            .bridges
+            .extend(site.bridges_of_tunnels(versions(&before.tunnels, &site.tunnels)));
         let hosts = |zone: Option<&'a TunnelZone>| -> BTreeSet<&Name> {
             zone.into_iter().flat_map(|zone| &zone.hosts).collect()
         };

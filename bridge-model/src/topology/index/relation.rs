@@ -29,6 +29,11 @@ impl<K: Ord + Clone, V: Ord + Clone> Relation<K, V> {
         self.0.get(key).map(|values| values.range(first..)).into_iter().flatten()
     }
 
+    /// The values of the keys from `first` on, each with its key, ascending.
+    pub(super) fn pairs_from(&self, first: K) -> impl Iterator<Item = (&K, &V)> + use<'_, K, V> {
+        self.0.range(first..).flat_map(|(key, values)| values.iter().map(move |value| (key, value)))
+    }
+
     pub(super) fn count(&self, key: &K) -> usize {
         self.0.get(key).map_or(0, RedBlackTreeSetSync::size)
     }
