@@ -230,11 +230,11 @@ impl metrics::Source for WitnessMetrics {
     }
 }
 
-/// A host without workers. Accepts any site, because it forwards nothing.
+/// A host without workers. It has nothing to compile, so only the gate checks its changes.
 #[derive(Debug)]
 struct Witness {
     cluster: Cluster,
-    /// The findings about the site that a client last read.
+    /// The findings about the site that a client last read or proposed.
     lint: Mutex<Lint>,
 }
 
@@ -242,6 +242,14 @@ struct Witness {
 impl LocalHost for Witness {
     async fn check(&self, _site: Arc<Topology>, _overwrites: bool) -> Result<Vec<String>, Failure> {
         Ok(Vec::new())
+    }
+
+    fn lints(&self, before: &Topology, after: &Topology) -> [Arc<Lint>; 2] {
+        let mut lint = self.lint.lock();
+        [before, after].map(|site| {
+            *lint = lint.follow(site);
+            Arc::new(lint.clone())
+        })
     }
 
     fn offer_text(&self, _site: &Topology, _text: String) {}

@@ -30,7 +30,7 @@ mod rate_limit;
 mod source_guard;
 
 pub use failover::failover;
-pub use later_keys::{LATER_KEYS, LaterKey, keep_unseen_keys, unseen_keys};
+pub use later_keys::{LATER_KEYS, LaterKey, keep_unseen_keys, keep_unwritten_keys, unseen_keys};
 pub use mask::merge;
 pub use mirror::direction;
 pub use overlay::{bridge, host, tunnel, tunnel_zone};

@@ -30,6 +30,14 @@ pub fn compile(
     Ok(Compilation::new(topology, view, numbering)?.compiled().clone())
 }
 
+/// Whether the table of bridge ports has room for `site` on the host of `view`. This only counts, so it is cheap.
+pub(super) fn has_room_for(site: &Topology, view: &HostView, numbering: &Numbering) -> bool {
+    let site = &*view.fabric.merge_into(site);
+    let underlay = Underlay::new(site, view, None, &mut numbering.clone());
+    let extent = Extent::whole(site, &view.host);
+    Plan::without_peers(&Local::new(site, view, &extent, underlay, &mut BTreeMap::new())).is_ok()
+}
+
 /// A compiled site, from which a changed site can be compiled incrementally.
 #[derive(Clone, Debug)]
 pub struct Compilation {
@@ -142,7 +150,7 @@ impl Output {
         previous: Option<&Compilation>,
         numbering: &mut Numbering,
     ) -> Result<(), CompileError> {
-        let plan = Plan::new(local);
+        let plan = Plan::new(local)?;
         plan.assign_ids(local, numbering)?;
         if let Some(previous) = previous {
             self.clear_extent(local.extent, previous);

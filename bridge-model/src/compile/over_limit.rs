@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use super::compilation::compile;
+use super::compilation::{compile, has_room_for};
 use super::input::{HostView, LeftOut, gateways_of};
 use super::numbering::Numbering;
 use super::output::{CompileError, Tables};
@@ -17,6 +17,8 @@ enum Excess {
     TransparentBridges,
     PlainBridges,
     PortsOf(Name),
+    /// The bridge ports of all bridges together, as counted without tables.
+    AllPorts,
     /// A limit of the data plane on all bridges together.
     Tables,
     Lags,
@@ -56,6 +58,7 @@ pub fn fit(
             Err(CompileError::TooManyTransparentBridges { .. }) => Excess::TransparentBridges,
             Err(CompileError::FidsExhausted { .. }) => Excess::PlainBridges,
             Err(CompileError::TooManyBridgePorts { owner, .. }) => Excess::PortsOf(owner),
+            Err(CompileError::TooManyBridgePortsInAll { .. }) => Excess::AllPorts,
             Err(
                 CompileError::BridgePortIdsExhausted { .. } | CompileError::TooManyPorts { .. },
             ) => Excess::Other,
@@ -63,12 +66,17 @@ pub fn fit(
     };
     let mut left_out = LeftOut::default();
     while let Some(excess) = excess_without(left_out.clone()) {
-        let names = match excess {
+        let mut names = match excess {
             Excess::Lags => gateways_with_lags(site, view, numbering),
             _ => bridges(site, view, numbering, &excess),
         };
+        names.retain(|name| excess == Excess::Lags || !left_out.bridges.contains(name));
         let count = smallest_sufficient(names.len(), |count| {
-            excess_without(left_out.with(&excess, &names[..count])).as_ref() != Some(&excess)
+            let left_out = left_out.with(&excess, &names[..count]);
+            if excess == Excess::AllPorts {
+                return has_room_for(site, &HostView { left_out, ..view.clone() }, numbering);
+            }
+            excess_without(left_out).as_ref() != Some(&excess)
         })?;
         left_out = left_out.with(&excess, &names[..count]);
     }
@@ -82,7 +90,7 @@ fn bridges(site: &Topology, view: &HostView, numbering: &Numbering, excess: &Exc
         Excess::TransparentBridges => site.bridges[name].transparent,
         Excess::PlainBridges => !site.bridges[name].transparent,
         Excess::PortsOf(bridge) => name == bridge,
-        Excess::Tables => true,
+        Excess::AllPorts | Excess::Tables => true,
         Excess::Lags | Excess::Other => false,
     };
     let ranked =

@@ -10,7 +10,7 @@ mod meter;
 use std::collections::BTreeSet;
 
 pub use entries::check_entries;
-pub use meter::Meter;
+pub(super) use meter::Meter;
 
 pub use crate::site::object_counts::{COUNT_LIMITS, CountLimit, object_count};
 
@@ -27,6 +27,9 @@ pub const DOCUMENT_VALUES: usize = 4_000_000;
 /// Maximum length in bytes of one line of an export, which holds one object. This keeps API responses about one object
 /// small.
 pub const OBJECT_BYTES: usize = 512 << 10;
+
+/// The most pairs of a VLAN link and a trunk that carries it. Counting the limits of hosts visits each pair.
+pub const CARRIED_LINKS: usize = 1 << 22;
 
 /// Bytes reserved for the comments that the daemon adds around its copy of the site.
 const FRAME_BYTES: usize = 256;
@@ -75,6 +78,12 @@ pub enum Excess {
         /// Number of VLAN links that the bridge would have.
         count: usize,
     },
+    /// Too many trunks carry too many VLAN links.
+    #[error(
+        "the site would have {count} pairs of a VLAN link and a trunk that carries it, and the limit is \
+         {CARRIED_LINKS}: shorten `allowed` of the trunks, or split the site"
+    )]
+    CarriedLinks { count: usize },
     /// The export would be too long to be read back.
     #[error(
         "the site would take {bytes} bytes as a document, and the limit is {DOCUMENT_BYTES}: remove \
@@ -116,6 +125,7 @@ impl Excess {
             Self::Count { limit, .. } => *limit,
             Self::Links { .. } => SegmentId::MAX.0.into(),
             Self::LinksWithIsolation { .. } => SegmentId::MAX_WITH_ISOLATION.0.into(),
+            Self::CarriedLinks { .. } => CARRIED_LINKS,
             Self::SiteSize { .. } => DOCUMENT_BYTES,
             Self::SiteValues { .. } | Self::DocumentValues => DOCUMENT_VALUES,
             Self::ObjectSize { .. } => OBJECT_BYTES,
@@ -123,28 +133,23 @@ impl Excess {
     }
 }
 
-/// Checks that a change from `before` to `after` neither exceeds a size limit nor goes further over a limit that was
-/// already exceeded.
-pub fn check(before: &Topology, after: &Topology) -> Result<(), Excess> {
-    Meter::default().check(before, after)
+/// Checks that a change from `before` to `after` neither exceeds a limit on the number of objects, nor goes further
+/// over one that was already exceeded.
+pub(super) fn check_counts(before: &Topology, after: &Topology) -> Result<(), Excess> {
+    COUNT_LIMITS.iter().try_for_each(|of| of.check(before, (of.count)(after)))?;
+    check_links(before, after)?;
+    check_carried_links(before, after)
 }
 
 impl Meter {
-    /// Like [`check`], but serialises the site only if it is near a document limit.
-    pub fn check(&mut self, before: &Topology, after: &Topology) -> Result<(), Excess> {
-        COUNT_LIMITS.iter().try_for_each(|of| of.check(before, (of.count)(after)))?;
-        check_links(before, after)?;
-        self.check_size(before, after)
-    }
-
     /// Like [`check_size`], but serialises the site only if it is near a document limit.
-    pub fn check_size(&mut self, before: &Topology, after: &Topology) -> Result<(), Excess> {
+    pub(super) fn check_size(&mut self, before: &Topology, after: &Topology) -> Result<(), Excess> {
         if self.has_room(after) { Ok(()) } else { check_size(before, after) }
     }
 }
 
-/// The part of [`check`] that makes sure that the site can be read back.
-pub fn check_size(before: &Topology, after: &Topology) -> Result<(), Excess> {
+/// Checks that the site can be read back, or at least does not grow.
+fn check_size(before: &Topology, after: &Topology) -> Result<(), Excess> {
     let yaml = site::to_yaml(after);
     let bytes = yaml.len() + FRAME_BYTES;
     let (values, longest) = (value_count(&yaml), longest_line(&yaml));
@@ -204,6 +209,21 @@ fn check_links(before: &Topology, after: &Topology) -> Result<(), Excess> {
         if count > beside_isolation(before, bridge).max(SegmentId::MAX_WITH_ISOLATION.0.into()) {
             return Err(Excess::LinksWithIsolation { bridge: bridge.clone(), count });
         }
+    }
+    Ok(())
+}
+
+fn check_carried_links(before: &Topology, after: &Topology) -> Result<(), Excess> {
+    if after.trunks.len() * after.vlan_links.len() <= CARRIED_LINKS {
+        return Ok(());
+    }
+    let pairs = |site: &Topology| -> usize {
+        let (index, trunks) = (site.index(), site.trunks.values());
+        trunks.map(|it| index.link_count(&it.gateway_bridge, &site.carried_vids(it))).sum()
+    };
+    let count = pairs(after);
+    if count > CARRIED_LINKS && count > pairs(before) {
+        return Err(Excess::CarriedLinks { count });
     }
     Ok(())
 }

@@ -27,6 +27,16 @@ impl Replicated {
         }))
     }
 
+    /// If another owner's change is pending: what its revert would make of the present site, and of `site`.
+    pub fn reverted_beside(&self, site: &Topology, author: &Author) -> Option<[Topology; 2]> {
+        let undo = self.is_other_owner_pending(author).then(|| self.undo_pending())?;
+        Some([&*self.topology, site].map(|site| {
+            let mut reverted = site.clone();
+            reverted.apply_changes(&undo);
+            reverted
+        }))
+    }
+
     /// Checks that `changes`, which result in `site`, may be made while another owner's change is pending. They must
     /// concern only the author's objects, and stay valid if the pending change is rolled back.
     pub(super) fn check_beside_pending(

@@ -57,6 +57,28 @@ impl Scope {
         Ok(())
     }
 
+    /// The objects of this owner that the limits do not let it remove. A prune spares them. The state machine does not
+    /// call this: the member that receives the prune adds them to its document.
+    pub fn out_of_reach(&self, site: &Topology) -> Vec<Object> {
+        if !self.is_limited() {
+            return Vec::new();
+        }
+        let own = site.split(self.owner.as_ref()).0.all_objects();
+        let (mut search, mut barred) = (Search::new(self, site), Vec::new());
+        for object in &own {
+            let kind = object.reference().kind;
+            let mut is_contained = || {
+                // A search that fails leaves networks marked that it has not finished.
+                kind == Kind::VlanLink
+                    || search.follow(Some(object)).inspect_err(|_| search.seen.clear()).is_ok()
+            };
+            let may_go = self.covers_kind(kind)
+                && (!self.limits_vlans() || self.may_take(site, object) && is_contained());
+            barred.extend((!may_go).then(|| object.clone()));
+        }
+        barred
+    }
+
     /// Checks that a bridge does not enter a tunnel by taking one of its `vnis`, unless the credential owns the tunnel.
     /// The VTEP may use that VNI for a network that the site does not know.
     fn check_vnis(&self, site: &Topology, change: &ObjectChange) -> Result<(), ObjectRef> {

@@ -93,18 +93,27 @@ impl Scope {
         if !self.is_limited() {
             return Ok(());
         }
-        let may_take = |object: &Object| match object.bare() {
-            // A link may leave a bridge to which an administrator has added other VLANs.
-            Object::VlanLink(link) => self.covers_link(&link.key),
-            object => self.covers(before, object),
-        };
+        let may_take = |object: &Object| self.may_take(before, object);
         let is_allowed = |change: &ObjectChange| {
-            (self.kinds.is_empty() || self.kinds.contains(&change.object.kind))
+            self.covers_kind(change.object.kind)
                 && (!self.limits_vlans()
                     || change.before.as_ref().is_none_or(may_take)
                         && change.after.as_ref().is_none_or(|object| self.covers(after, object)))
         };
         changes.iter().find(|change| !is_allowed(change)).map_or(Ok(()), |it| Err(self.refuse(it)))
+    }
+
+    pub(super) fn covers_kind(&self, kind: Kind) -> bool {
+        self.kinds.is_empty() || self.kinds.contains(&kind)
+    }
+
+    /// Whether the limits on VLANs let an object of `site` be replaced or removed.
+    pub(super) fn may_take(&self, site: &Topology, object: &Object) -> bool {
+        match object.bare() {
+            // A link may leave a bridge to which an administrator has added other VLANs.
+            Object::VlanLink(link) => self.covers_link(&link.key),
+            object => self.covers(site, object),
+        }
     }
 
     pub(super) fn refuse(&self, change: &ObjectChange) -> Refusal {

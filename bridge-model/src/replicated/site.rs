@@ -1,5 +1,6 @@
 //! Applies changes, rollbacks and restores to the site.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -188,6 +189,23 @@ impl Replicated {
         let mut site = Topology::clone(&self.topology);
         site.apply_changes(&self.changes_back_to(revision)?);
         Ok(site)
+    }
+
+    /// Whether the site has been exactly `site` at a revision that the history reaches.
+    pub fn has_stored(&self, site: &Topology) -> bool {
+        let changes = self.topology.changes_to(site);
+        let mut differing: BTreeSet<_> = changes.iter().map(|change| &change.object).collect();
+        differing.is_empty()
+            || self.history.records().rev().any(|record| {
+                for change in &record.objects {
+                    if site.object(&change.object) == change.before {
+                        differing.remove(&change.object);
+                    } else {
+                        differing.insert(&change.object);
+                    }
+                }
+                differing.is_empty()
+            })
     }
 
     /// The refusal for a revision that the history does not have.

@@ -1,12 +1,15 @@
 //! `sluice check`: validates a site document or this host without changing anything.
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io::Write;
 use std::path::Path;
+use std::sync::Arc;
 
-use bridge_model::preflight::capacity::{self, Excess};
-use bridge_model::preflight::lint::{self, Line, Warning};
+use bridge_model::preflight::capacity;
+use bridge_model::preflight::gate::{Gate, Way};
+use bridge_model::preflight::lint::{Line, Lint, Warning};
 use bridge_model::preflight::truncation::Truncation;
 use bridge_model::site::{self, SiteErrors};
 use bridge_model::topology::{Kind, Prune, Topology};
@@ -99,16 +102,18 @@ fn check_file<W: Write>(
         }
         Ok(topology) => {
             let merged = base.merge(&topology, Prune::Keep);
-            if let Err(excess) = capacity::check(&base, &merged) {
-                return refuse(document.name, over_limit(&excess), out);
+            let lint = LazyCell::new(|| Arc::new(Lint::of(&merged)));
+            let lints = || [Arc::new(Lint::of(&base)), Arc::clone(&lint)];
+            if let Err(objection) = Gate::default().check(Way::Check, (&base, &merged), lints) {
+                return refuse(document.name, over_limit(&objection), out);
             }
             let verdict = Verdict {
                 file: document.name,
                 valid: true,
                 objects: counts(&topology),
                 errors: Vec::new(),
-                problems: lint::warnings(&merged).iter().map(advice).collect(),
-                notes: lint::hints(&merged).iter().map(advice).collect(),
+                problems: lint.warnings.iter().map(advice).collect(),
+                notes: lint.hints.iter().map(advice).collect(),
             };
             let names = verdict.problems.iter().map(|advice| advice.object.clone()).collect();
             let text = text(&verdict, out.colour);
@@ -160,7 +165,7 @@ fn file_level_error(code: &'static str, message: String, help: &str) -> Document
     DocumentError { line: 1, column: 1, code, message, help: help.to_owned() }
 }
 
-fn over_limit(excess: &Excess) -> DocumentError {
+fn over_limit(excess: &impl ToString) -> DocumentError {
     file_level_error(
         "limit_exceeded",
         excess.to_string(),

@@ -132,3 +132,32 @@ fn apply_validates_rejected_document_locally_to_show_locations() {
         }
     }
 }
+
+#[test]
+fn site_with_too_many_pairs_of_tunnel_and_bridge_is_invalid() {
+    let tunnel = |n| {
+        let remote = format!("10.1.{}.{}", n / 200, 1 + n % 200);
+        format!("- {{name: hv{n}, zone: dc, remote: {remote}, vnis: all}}\n")
+    };
+    let document = "\
+hosts: [{name: gw-a, vtep: 10.0.0.1}]
+tunnelZones: [{name: dc, kind: vxlan, hosts: [gw-a]}]
+gatewayBridges: [{name: gw}]
+trunks: [{name: t, gatewayBridge: gw, host: gw-a, interface: eth1}]
+vlans: [{vid: 1-4000, vni: '{vid+10000}'}]
+tunnels:
+"
+    .to_owned()
+        + &(0..300).map(tunnel).collect::<String>();
+    let mut command = command();
+    command.args(["check", "-f", "-"]);
+
+    let outcome = finish(command, &document);
+
+    assert_eq!(outcome.code, 5, "{}", outcome.stdout);
+    assert!(
+        outcome.stderr.contains("hosts/gw-a: it cannot run 1208000 ports"),
+        "{}",
+        outcome.stderr
+    );
+}

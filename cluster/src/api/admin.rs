@@ -209,7 +209,7 @@ impl GatewayCluster for ClusterService {
                 Failure::new(v1::ErrorReason::Overloaded, why)
             })?;
             let collected = snapshot::collect(&mut chunks).await?;
-            snapshot::restore(&*self.backend, &*self.host, author, collected, budget).await
+            snapshot::restore(&*self.backend, &self.host, author, collected, budget).await
         };
         // The request is a stream, so there is no message to digest for the audit log until it has ended.
         let empty_request = v1::SnapshotRequest {};

@@ -16,6 +16,7 @@ use proto::v1::rotate_ca_request::Step;
 use tokio::sync::watch;
 use tonic::Status;
 
+use super::Admitted;
 use crate::host::{Answerer, Call, ClockSkew, Cluster, Options, ReceivedReport, Replies, Report};
 use crate::leases::HeartbeatThread;
 
@@ -33,12 +34,21 @@ pub trait Backend: std::fmt::Debug + Send + Sync + 'static {
     /// Linearizable read: the state includes every change acknowledged before the call.
     async fn read(&self) -> Result<Arc<Replicated>, Failure>;
     /// Sends a command to the leader and waits until it is applied both there and locally.
+    async fn append(
+        &self,
+        action: Admitted,
+        author: Author,
+        request: Option<RequestId>,
+    ) -> Result<Proposed, Failure>;
+    /// Like [`Self::append`], for an action that leaves the site as it is. Any other fails.
     async fn propose(
         &self,
         action: Action,
         author: Author,
         request: Option<RequestId>,
-    ) -> Result<Proposed, Failure>;
+    ) -> Result<Proposed, Failure> {
+        self.append(Admitted::beside_the_site(action)?, author, request).await
+    }
     /// The status of the Raft node.
     fn status(&self) -> NodeStatus;
     /// The reason why this member is out of service, if it is: its store is unusable, or it was removed.
@@ -116,13 +126,13 @@ impl Backend for Cluster {
     async fn read(&self) -> Result<Arc<Replicated>, Failure> {
         Cluster::read(self).await
     }
-    async fn propose(
+    async fn append(
         &self,
-        action: Action,
+        action: Admitted,
         author: Author,
         request: Option<RequestId>,
     ) -> Result<Proposed, Failure> {
-        Cluster::propose(self, action, author, request).await
+        Cluster::propose(self, action.into_action(), author, request).await
     }
     fn status(&self) -> NodeStatus {
         Cluster::status(self)

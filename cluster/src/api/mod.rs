@@ -40,6 +40,8 @@ mod wire;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bridge_model::preflight::gate;
+use bridge_model::preflight::lint::Lint;
 use bridge_model::replicated::Replicated;
 use bridge_model::topology::{LinkKey, ObjectRef, Topology};
 use bridge_model::types::{Name, Revision};
@@ -53,7 +55,9 @@ pub use admin::ClusterService;
 pub use authority::AuthorityFilter;
 pub use backend::Backend;
 pub(crate) use conditions::condition;
-pub use config::{ConfigService, Replacing, StreamPermit, exceeded, read_whole, truncated};
+pub use config::{
+    Admitted, ConfigService, Replacing, StreamPermit, objected, read_whole, truncated,
+};
 pub use failures::{not_found, site as site_mistakes};
 pub use health::{MemberRefusal, health};
 pub use page::page;
@@ -100,6 +104,11 @@ pub trait LocalHost: std::fmt::Debug + Send + Sync + 'static {
     /// it was taken.
     async fn check_restored(&self, site: Arc<Topology>) -> Result<(), Failure> {
         self.check(site, true).await.map(drop)
+    }
+
+    /// Returns the findings about a site before and after a change. A host that keeps findings answers faster.
+    fn lints(&self, before: &Topology, after: &Topology) -> [Arc<Lint>; 2] {
+        gate::lints(before, after)
     }
 
     /// Offers the source text of `site`. If that site takes effect, the text becomes the site file, including its

@@ -28,7 +28,7 @@ use tokio::sync::watch;
 use tonic::service::Routes;
 use tonic::transport::{Channel, Endpoint};
 
-use super::{Api, ApiServer, Backend, Listener, LocalHost};
+use super::{Admitted, Api, ApiServer, Backend, Listener, LocalHost};
 use crate::host::{Answerer, Call, Options, ReceivedReport, Replies, Report};
 
 /// A member that applies commands directly, without Raft.
@@ -175,14 +175,14 @@ impl Backend for FakeMember {
         *self.lagging.lock() = None;
         Ok(self.state())
     }
-    async fn propose(
+    async fn append(
         &self,
-        action: Action,
+        action: Admitted,
         author: Author,
         request: Option<RequestId>,
     ) -> Result<Proposed, Failure> {
         self.reachable()?;
-        match self.command(action, author, request) {
+        match self.command(action.into_action(), author, request) {
             (_, Answer::Refused(refusal)) => Err((&refusal).into()),
             (index, answer) => Ok(Proposed { index, answer, leader: NodeId(1) }),
         }
@@ -287,6 +287,8 @@ pub(super) struct FakeHost {
     pub(super) offered: Mutex<Option<String>>,
     pub(super) file: Mutex<Option<(Topology, String)>>,
     pub(super) file_revision: Mutex<Option<Revision>>,
+    /// Number of sites that the host was asked to compile.
+    pub(super) compiles: AtomicU64,
     /// Whether the site file was edited.
     pub(super) edited: Mutex<bool>,
     /// The state of the VLAN links that the host runs.
@@ -296,6 +298,7 @@ pub(super) struct FakeHost {
 #[tonic::async_trait]
 impl LocalHost for FakeHost {
     async fn check(&self, site: Arc<Topology>, overwrites: bool) -> Result<Vec<String>, Failure> {
+        self.compiles.fetch_add(1, Ordering::Relaxed);
         if *self.edited.lock() && !overwrites {
             return Err(Failure::new(ErrorReason::SiteFileChanged, "it was edited"));
         }

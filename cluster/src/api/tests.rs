@@ -4,6 +4,7 @@ mod admin;
 mod changes;
 mod conditions;
 mod documents;
+mod gate;
 mod known_site;
 mod limits;
 mod limits_page;

@@ -10,11 +10,11 @@ use std::time::Duration;
 use bridge_model::assignment::DfPair;
 use bridge_model::catalog::condition::Reason;
 use bridge_model::compile::LagTable;
-use bridge_model::preflight::capacity;
+use bridge_model::preflight::gate::{self, Way};
 use bridge_model::replicated::{
     Action, Author, Change, Edit, LogVersion, Preconditions, Replicated, WallTime,
 };
-use bridge_model::topology::Prune;
+use bridge_model::topology::{Prune, Topology};
 use bridge_model::types::{Name, Revision};
 use cluster::api::MemberRefusal;
 use cluster::host::{Cluster, FaultKind, HeartbeatKey, ReceivedReport, Report, SILENCE};
@@ -31,12 +31,12 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::{MissedTickBehavior, interval};
 use wire::probe::Envelope;
 
-use crate::api::change_notes::check_offline_edit;
 use crate::api::forwarding;
 use crate::api::local_host::{Local, read_site};
 use crate::api::newest_state::is_newest;
 use crate::control::{ControlHandle, ReportedRevision, SiteSource};
 use crate::drivers::failover::LeaseKeeper;
+use crate::drivers::site_store::way_of_first_file;
 use crate::state::{ClusterView, Shared};
 
 /// Interval at which the cluster view is refreshed.
@@ -250,9 +250,9 @@ impl Agent {
         let checked = read_site(self.local.files(), &state).and_then(|(unowned, text)| {
             let (_, owned) = state.topology.split(None);
             let site = owned.merge(&unowned, Prune::Keep);
-            capacity::check(&state.topology, &site)
-                .map_err(|excess| cluster::api::exceeded(&excess))?;
-            check_offline_edit(&state.topology, &site)?;
+            let is_first = *state.topology == Topology::default();
+            let way = if is_first { way_of_first_file(&text) } else { Way::FileAtStart };
+            gate::check(way, &state.topology, &site).map_err(|why| cluster::api::objected(&why))?;
             Ok((unowned, site, text))
         });
         let (unowned, site, text) = match checked {

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bridge_model::preflight::lint::Lint;
 use bridge_model::preflight::truncation::Tolerance;
 use bridge_model::replicated::{Author, Replicated};
 use bridge_model::topology::{LinkKey, ObjectRef, Topology};
@@ -98,7 +99,7 @@ impl Local {
         edits: EditCheck,
     ) -> Result<Vec<String>, Failure> {
         let notes = self.control.check(Arc::clone(&site), edits).await?;
-        change_notes::notes(&self.shared, &site, notes)
+        Ok(change_notes::notes(&self.shared, &site, notes))
     }
 
     pub fn files(&self) -> &SiteStore {
@@ -152,6 +153,11 @@ impl LocalHost for Local {
 
     async fn check_restored(&self, site: Arc<Topology>) -> Result<(), Failure> {
         self.control.check(site, EditCheck::UnlessRefused).await.map(drop)
+    }
+
+    fn lints(&self, before: &Topology, after: &Topology) -> [Arc<Lint>; 2] {
+        let running = Arc::clone(&self.shared.site().topology);
+        [before, after].map(|site| self.shared.lint.of_change(&running, site).1)
     }
 
     fn offer_text(&self, site: &Topology, text: String) {

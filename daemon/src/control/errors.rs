@@ -14,6 +14,7 @@ pub fn compile(error: &CompileError) -> Failure {
         | CompileError::FidsExhausted { .. }
         | CompileError::TooManyBridgePorts { .. }
         | CompileError::BridgePortIdsExhausted { .. }
+        | CompileError::TooManyBridgePortsInAll { .. }
         | CompileError::TooManyPorts { .. } => ErrorReason::LimitExceeded,
     };
     Failure::new(reason, error.to_string())

@@ -2,14 +2,16 @@
 
 use std::path::Path;
 
-use bridge_model::preflight::capacity;
+use bridge_model::preflight::gate::{self, Way};
 use bridge_model::preflight::truncation::{self, Tolerance, Truncation};
 use bridge_model::site;
 use bridge_model::topology::Topology;
 use bridge_model::types::Revision;
 use proto::failure::Failure;
 
-use crate::drivers::site_store::{CLUSTER_FOLDER, Fingerprint, ReadError, SiteStore, heading_of};
+use crate::drivers::site_store::{
+    CLUSTER_FOLDER, Fingerprint, ReadError, SiteStore, heading_of, way_of_first_file,
+};
 use crate::startup::exit::{Exit, FatalError};
 use crate::state::FileState;
 
@@ -82,12 +84,16 @@ impl Loaded {
         if is_last_copy {
             store.remember(&text);
         } else if !has_store {
-            // The file becomes the first revision. A copy of a stored site may exceed limits that were introduced
-            // later, so only its size is checked.
-            let check =
-                if heading_of(&text).is_some() { capacity::check_size } else { capacity::check };
-            check(&Topology::default(), &topology)
-                .map_err(|excess| FatalError::new(Exit::Invalid, &format!("{name}: {excess}")))?;
+            // The file becomes the first revision.
+            let way = if revision.is_some() { Way::Restore } else { way_of_first_file(&text) };
+            gate::check(way, &Topology::default(), &topology)
+                .map_err(|why| FatalError::new(Exit::Invalid, &format!("{name}: {why}")))?;
+        } else if revision.is_none()
+            && gate::check(Way::FirstFile, &Topology::default(), &topology).is_err()
+        {
+            // Only the store shows whether the edit is at fault, and the file must not run until then.
+            let fingerprint = Some(fingerprint);
+            return Ok(Self { fingerprint, ..Self::none(FileState::Edited, has_store) });
         }
         let (fingerprint, file) = (Some(fingerprint), FileState::InForce);
         let copy = revision.and(fingerprint);

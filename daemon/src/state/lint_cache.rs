@@ -29,7 +29,8 @@ impl LintCache {
     /// The findings of the running site, and those of a site that is proposed in its place.
     pub fn of_change(&self, running: &Arc<Topology>, site: &Topology) -> (Arc<Lint>, Arc<Lint>) {
         let before = self.of(running);
-        let after = Arc::new(before.follow(site));
+        let proposed = self.proposed.lock().take().filter(|lint| lint.site() == site);
+        let after = proposed.unwrap_or_else(|| Arc::new(before.follow(site)));
         *self.proposed.lock() = Some(Arc::clone(&after));
         (before, after)
     }

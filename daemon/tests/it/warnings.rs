@@ -282,3 +282,32 @@ fn refused_revision_is_reported_on_other_members_until_fixed() {
     b.stop();
     a.stop();
 }
+
+#[test]
+fn site_file_at_a_start_passes_the_checks_of_a_change() {
+    let trunk = "hosts: [{name: gw-a}]\ngatewayBridges: [{name: gw}]\n\
+        trunks: [{name: t, gatewayBridge: gw, host: gw-a, interface: eth1}]\n";
+    let exposed = format!(
+        "{trunk}bridges: [{{name: pipe, transparent: true}}]\n\
+         accessPorts: [{{name: p, bridge: pipe, host: gw-a, interface: eth1}}]\n"
+    );
+    let mut gateway = Gateway::named("gw-a", NULL_INTERFACES);
+    fs::write(gateway.site(), &exposed).unwrap();
+    let (code, text) = gateway.run(&[]);
+    assert!(code == 5 && text.contains("tagged frames"), "{code}: {text}");
+
+    fs::write(gateway.site(), trunk).unwrap();
+    let revision = apply(&gateway.start(), "bridges: [{name: web}]").unwrap().revision;
+    gateway.signal(Signal::SIGTERM);
+    gateway.wait();
+    fs::write(gateway.site(), &exposed).unwrap();
+
+    let client = gateway.start();
+
+    client.wait_programmed(revision);
+    let message = wait_for("the refusal", || client.message_of("SITE_REFUSED"));
+    assert!(message.contains("tagged frames"), "{message}");
+    assert_eq!(client.status().revision, revision);
+    assert_eq!(fs::read_to_string(gateway.site()).unwrap(), exposed);
+    gateway.stop();
+}

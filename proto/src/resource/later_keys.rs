@@ -1,6 +1,6 @@
-//! Keeps the keys that an older client cannot see through its updates.
+//! Keeps the keys that an older client cannot see through its updates and documents.
 
-use bridge_model::topology::Kind;
+use bridge_model::topology::{Kind, Object};
 
 use super::{kind_of, mask, read};
 use crate::release::Release;
@@ -47,10 +47,47 @@ pub fn keep_unseen_keys(
     mask: &[String],
     client: Release,
 ) -> Vec<&'static str> {
+    keep(current, updated, client, |updated, path| {
+        mask::is_set(updated, path) || mask::is_named(updated, path, mask)
+    })
+}
+
+/// Like [`keep_unseen_keys`], for an object of a site document. `is_written` tells whether the document gives the
+/// object a key; it is asked only if that makes a difference.
+pub fn keep_unwritten_keys(
+    current: &Object,
+    written: &mut Object,
+    client: Release,
+    is_written: impl Fn(&str) -> bool,
+) -> Vec<&'static str> {
+    let mut updated = v1::Resource::from(&*written);
+    let kept = keep(&current.into(), &mut updated, client, |_, path| is_written(&site_key(path)));
+    let Some(whole) = kept.first().and_then(|_| read("", &updated).ok()) else { return Vec::new() };
+    *written = whole;
+    kept
+}
+
+/// The key of the site file for a field: `sourceGuard` for `source_guard`.
+fn site_key(path: &str) -> String {
+    let mut words = path.split('_');
+    let mut key = words.next().unwrap_or_default().to_owned();
+    for mut letters in words.map(str::chars) {
+        key.extend(letters.next().map(|first| first.to_ascii_uppercase()));
+        key.extend(letters);
+    }
+    key
+}
+
+fn keep(
+    current: &v1::Resource,
+    updated: &mut v1::Resource,
+    client: Release,
+    is_given: impl Fn(&v1::Resource, &str) -> bool,
+) -> Vec<&'static str> {
     let mut kept = Vec::new();
     for path in unseen_keys(updated, client) {
-        let Some(whole) = mask::restore(updated, current, path, mask) else { continue };
-        if read("", &whole).ok() != read("", updated).ok() {
+        let Some(whole) = mask::restore(updated, current, path) else { continue };
+        if read("", &whole).ok() != read("", updated).ok() && !is_given(updated, path) {
             kept.push(path);
             *updated = whole;
         }

@@ -77,22 +77,29 @@ fn merge_spec(
     Ok(merged.spec)
 }
 
-/// Returns `updated` with the field at `path` taken from `current`, if `updated` lacks it and `mask` does not name it.
+/// Whether `mask` names the field of `resource` at `path`, or a part of it.
+pub(super) fn is_named(resource: &v1::Resource, path: &str, mask: &[String]) -> bool {
+    let Some((_, root)) = resource.spec.as_ref().map(kind_of) else { return false };
+    let Ok(numbers) = resolve(root, path) else { return false };
+    mask.iter().any(|path| resolve(root, path).is_ok_and(|it| it.starts_with(&numbers)))
+}
+
+/// Whether `resource` has the field at `path`.
+pub(super) fn is_set(resource: &v1::Resource, path: &str) -> bool {
+    let Some(spec) = &resource.spec else { return false };
+    let whole = encoded(spec);
+    let rest = resolve(kind_of(spec).1, path).ok().and_then(|at| splice(&whole, &[], &at));
+    rest.is_some_and(|rest| rest.len() < whole.len())
+}
+
+/// Returns `updated` with the field at `path` taken from `current`.
 pub(super) fn restore(
     updated: &v1::Resource,
     current: &v1::Resource,
     path: &str,
-    mask: &[String],
 ) -> Option<v1::Resource> {
     let spec = updated.spec.as_ref()?;
-    let (root, new) = (kind_of(spec).1, encoded(spec));
-    let numbers = resolve(root, path).ok()?;
-    let is_named =
-        mask.iter().any(|path| resolve(root, path).is_ok_and(|it| it.starts_with(&numbers)));
-    let is_set = splice(&new, &[], &numbers)?.len() < new.len();
-    if is_named || is_set {
-        return None;
-    }
+    let (new, numbers) = (encoded(spec), resolve(kind_of(spec).1, path).ok()?);
     let merged = splice(&new, &encoded(current.spec.as_ref()?), &numbers)?;
     Some(v1::Resource {
         spec: v1::Resource::decode(merged.as_slice()).ok()?.spec,

@@ -172,6 +172,8 @@ impl HostView {
     pub const LAGS_MAX: usize = 256;
     /// Maximum number of tunnel peers of one host. A peer ID has 15 bits in the data plane.
     pub const PEERS_MAX: usize = 0x7fff;
+    /// Maximum number of bridge ports in all learning domains together. Each domain takes one more.
+    pub const BRIDGE_PORTS_MAX: usize = 1 << 20;
 
     /// The LACP system ID for offline compiles. The daemon gives each host its own.
     const DEFAULT_SYSTEM_ID: MacAddr = MacAddr::new([0x02, 0, 0, 0, 0, 1]);

@@ -50,6 +50,12 @@ pub enum CompileError {
         /// Number of retired IDs awaiting release.
         retired: usize,
     },
+    /// The bridges together have more bridge ports than the workers' table.
+    #[error(
+        "a host carries at most {limit} ports, VLAN links and tunnel peers in all its bridges together: have \
+         each tunnel carry only the bridges that its VTEP needs (`vnis`)"
+    )]
+    TooManyBridgePortsInAll { limit: usize },
     /// There are more ports than port IDs.
     #[error("this host has {count} bridge ports; at most 65535 are possible")]
     TooManyPorts { count: usize },

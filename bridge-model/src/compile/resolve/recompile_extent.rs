@@ -153,11 +153,11 @@ impl Extent {
         for (_, was, is) in old.tunnels.diff(&new.tunnels) {
             let [before, now]: [BTreeSet<&Name>; 2] =
                 [was, is].map(|one| one.into_iter().flat_map(|one| &one.bridges).collect());
-            let [had, has] = [was, is].map(|one| one.map(|it| it.vnis.clone()).unwrap_or_default());
+            let [from, to] = [was, is].map(|one| one.map(|it| it.vnis.clone()).unwrap_or_default());
             let (names, ranges) = if is_same_endpoint(was, is) {
-                (&before ^ &now, [had.difference(&has), has.difference(&had)])
+                (&before ^ &now, [from.difference(&to), to.difference(&from)])
             } else {
-                (&before | &now, [had, has])
+                (&before | &now, [from, to])
             };
             self.bridges.extend(names.into_iter().cloned());
             vnis.extend(ranges);

@@ -11,7 +11,7 @@ const LINE_BYTES: usize = 5;
 
 /// Measures the export size of successive sites incrementally.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Meter {
+pub(in crate::preflight) struct Meter {
     site: Topology,
     bytes: usize,
     values: usize,

@@ -1,6 +1,10 @@
 use super::*;
 use crate::topology::{AccessPort, Binding, Tunnel, TunnelZone};
 
+fn check(before: &Topology, after: &Topology) -> Result<(), Excess> {
+    check_counts(before, after).and_then(|()| Meter::default().check_size(before, after))
+}
+
 fn parse(text: &str) -> Topology {
     site::parse("test", text).unwrap()
 }
@@ -120,4 +124,21 @@ fn scan_stops_at_value_limit() {
     let document = "unknown: [[1, 1], [1, 1]]";
     assert_eq!(entries::scan(&zones(0), document, 9), Ok(()));
     assert_eq!(entries::scan(&zones(0), document, 8), Err(Excess::DocumentValues));
+}
+
+#[test]
+fn pairs_of_link_and_trunk_may_not_grow_past_their_limit() {
+    let site = |trunks: usize| {
+        let trunks: Vec<_> =
+            (0..trunks).map(|n| format!("{{name: t{n}, gatewayBridge: gw}}")).collect();
+        let trunks = trunks.join(", ");
+        parse(&format!(
+            "gatewayBridges: [{{name: gw}}]\nvlans: [{{vid: 1-2048}}]\ntrunks: [{trunks}]"
+        ))
+    };
+    let (full, over) = (site(2048), site(2049));
+
+    assert_eq!(check_counts(&Topology::default(), &full), Ok(()));
+    assert_eq!(check_counts(&full, &over), Err(Excess::CarriedLinks { count: 2049 * 2048 }));
+    assert_eq!(check_counts(&over, &over), Ok(()));
 }

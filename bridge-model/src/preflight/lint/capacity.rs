@@ -28,6 +28,8 @@ pub enum Limit {
     Bridges,
     /// Access ports, VLAN links and tunnel peers of this bridge.
     BridgePorts(Name),
+    /// The same in all bridges and transit VLANs together, and one more for each of those.
+    AllBridgePorts,
     /// Hosts and external VTEPs that the host has tunnels to.
     Peers,
     /// LAGs whose trunk is administratively up.
@@ -43,6 +45,7 @@ impl Limit {
             }
             Self::Bridges => Numbering::BRIDGES_MAX.into(),
             Self::BridgePorts(_) => BridgePortId::MAX.0.into(),
+            Self::AllBridgePorts => HostView::BRIDGE_PORTS_MAX,
             Self::Peers => HostView::PEERS_MAX,
             Self::Lags => HostView::LAGS_MAX,
         }
@@ -60,6 +63,10 @@ impl Limit {
                 "move ports or trunks to another host, or shorten `allowed` of its trunks"
             }
             Self::BridgePorts(_) => "split the bridge",
+            Self::AllBridgePorts => {
+                "have each tunnel carry only the bridges that its VTEP needs (`vnis`), or divide the VLANs \
+                 among more gateways (`allowed`)"
+            }
             Self::Peers => "split its tunnel zones",
             Self::Lags => "move LAGs to another host",
         }
@@ -87,6 +94,9 @@ impl fmt::Display for Excess {
             Limit::BridgePorts(bridge) => {
                 write!(f, "ports, VLAN links and tunnel peers in bridges/{bridge}")?;
             }
+            Limit::AllBridgePorts => {
+                f.write_str("ports, VLAN links and tunnel peers in all its bridges together")?;
+            }
             Limit::Peers => f.write_str("tunnel peers")?,
             Limit::Lags => f.write_str("LAGs")?,
         }
@@ -113,21 +123,26 @@ pub(super) fn check_peers(site: &Topology, index: &Index, host: &Name) -> Option
     exceeded(Limit::Peers, index.zones_of_host(host).map(others).sum())
 }
 
-/// The number of learning domains and LAGs that each host uses.
+/// The number of learning domains, bridge ports and LAGs that each host uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Loads {
     /// The bridges in use on each host. Hosts without a bridge have no entry.
     by_host: SharedMap<Name, Load>,
     /// Each bridge's contribution to `by_host`.
-    by_bridge: SharedMap<Name, Arc<BTreeSet<(Name, Class)>>>,
+    by_bridge: SharedMap<Name, Arc<BTreeSet<Share>>>,
     /// The LAG and transit VLAN counts of each host that has any.
     trunk_loads: Arc<BTreeMap<Name, TrunkLoad>>,
 }
+
+/// A bridge on one host: the host, the bridge's class there, and its number of bridge ports.
+type Share = (Name, Class, usize);
 
 /// The resources that the trunks of one host use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct TrunkLoad {
     transit_vlans: usize,
+    /// The entries of transit VLANs in the table of bridge ports. Linked VLANs count with their bridges.
+    bridge_ports: usize,
     lags: usize,
 }
 
@@ -137,6 +152,8 @@ struct Load {
     transparent: BTreeSet<Name>,
     linked: usize,
     with_ports_only: usize,
+    /// Their entries in the table of bridge ports.
+    bridge_ports: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -154,16 +171,27 @@ impl Loads {
             0 => Class::WithPortsOnly,
             _ => Class::Linked,
         };
-        let new = span.hosts.iter().map(|(host, on)| (Name::clone(host), class(on.links)));
+        let new = span
+            .hosts
+            .iter()
+            .map(|(host, on)| (Name::clone(host), class(on.links), on.bridge_ports));
         let new: BTreeSet<_> = new.collect();
         let old = self.by_bridge.remove(bridge).unwrap_or_default();
         let mut changed = Vec::new();
-        for entry @ (host, class) in old.symmetric_difference(&new) {
+        let gone = old.difference(&new).map(|entry| (entry, false));
+        for ((host, class, ports), is_new) in gone.chain(new.difference(&old).map(|it| (it, true)))
+        {
             if !self.by_host.contains_key(host) {
                 self.by_host.insert(host.clone(), Load::default());
             }
             let Some(load) = self.by_host.get_mut(host) else { continue };
-            match (class, new.contains(entry)) {
+            // Each learning domain also has an entry for the unused number 0.
+            if is_new {
+                load.bridge_ports += ports + 1;
+            } else {
+                load.bridge_ports -= ports + 1;
+            }
+            match (class, is_new) {
                 (Class::Transparent, true) => _ = load.transparent.insert(bridge.clone()),
                 (Class::Transparent, false) => _ = load.transparent.remove(bridge),
                 (Class::Linked, true) => load.linked += 1,
@@ -186,12 +214,15 @@ impl Loads {
     pub(super) fn count_trunks(&mut self, site: &Topology) -> Vec<Name> {
         let mut loads: BTreeMap<Name, TrunkLoad> = BTreeMap::new();
         for gateway in site.gateway_bridges.values().filter(|gateway| gateway.transits()) {
+            let linked = site.linked_vids(&gateway.name);
             for (host, trunks) in carriers(site, &gateway.name) {
-                let mut vids = VlanSet::default();
-                for trunk in trunks {
-                    vids.add(&site.carried_vids(trunk));
+                let (load, mut vids) = (loads.entry(host.clone()).or_default(), VlanSet::default());
+                for carried in trunks.into_iter().map(|trunk| site.carried_vids(trunk)) {
+                    load.bridge_ports += carried.difference(&linked).len();
+                    vids.add(&carried);
                 }
-                loads.entry(host.clone()).or_default().transit_vlans += vids.len();
+                load.transit_vlans += vids.len();
+                load.bridge_ports += vids.difference(&linked).len();
             }
         }
         let up = site.trunks.values().filter(|trunk| {
@@ -216,9 +247,11 @@ impl Loads {
             (load.transparent.len(), load.linked + load.with_ports_only.min(ACCESS_PORTS_MAX))
         });
         let trunks = self.trunk_loads.get(host).copied().unwrap_or_default();
+        let of_bridges = self.by_host.get(host).map_or(0, |load| load.bridge_ports);
         exceeded(Limit::TransparentBridges, transparent)
             .into_iter()
             .chain(exceeded(Limit::Bridges, others + trunks.transit_vlans))
+            .chain(exceeded(Limit::AllBridgePorts, of_bridges + trunks.bridge_ports))
             .chain(exceeded(Limit::Lags, trunks.lags))
     }
 

@@ -17,7 +17,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::super::config::{
-    Back, Reach, SizeBudget, caught_up_state, check_capacity, confirm_timeout,
+    Back, Candidate, Gatekeeper, Intent, Reach, SizeBudget, caught_up_state, confirm_timeout,
     notes_of_other_hosts, predict_traffic,
 };
 use super::super::{Backend, LocalHost, wire};
@@ -101,7 +101,7 @@ pub(super) async fn collect(
 /// Replaces the site with the snapshot's, or only reports the effect if `validate_only` is set.
 pub(super) async fn restore(
     backend: &dyn Backend,
-    host: &dyn LocalHost,
+    host: &Arc<dyn LocalHost>,
     author: Author,
     collected: Collected,
     mut budget: SizeBudget,
@@ -110,8 +110,6 @@ pub(super) async fn restore(
     let mut author = Author { force, ..author };
     site.check().map_err(|errors| Failure::from(&Refusal::Limits(errors)))?;
     let mut action = Action::Restore(Box::new(Topology::clone(&site)));
-    check_capacity(&Arc::default(), true, &backend.state().topology, &site).await?;
-    host.check_restored(Arc::clone(&site)).await?;
     let state = if validate_only { caught_up_state(backend).await } else { backend.read().await? };
     if let Some(expected) = expected.filter(|expected| *expected != state.revision) {
         return Err((&Refusal::RevisionMismatch { expected, actual: state.revision }).into());
@@ -123,16 +121,25 @@ pub(super) async fn restore(
         action =
             Back { state: &state, author: &author, expected, timeout }.change(&record.objects)?;
     }
+    let candidate = Candidate {
+        intent: Intent::Restore,
+        action,
+        author: author.clone(),
+        state: Arc::clone(&state),
+        site: Arc::clone(&site),
+    };
+    let admitted = Gatekeeper::default().admit(host, candidate).await?;
+    host.check_restored(Arc::clone(&site)).await?;
     let note = if *state.topology == *site { None } else { host.site_file_note(None).await };
     let mut notes: Vec<String> = note.into_iter().collect();
     if validate_only {
         let change = (&*state, &*site, record.objects.as_slice());
         notes.extend(notes_of_other_hosts(backend, change, Reach::Affected, &[]).await);
-        let traffic = Some(budget.traffic(predict_traffic(backend, host, &state, &site).await?));
+        let traffic = Some(budget.traffic(predict_traffic(backend, &**host, &state, &site).await?));
         let response = budget.restore_response(state.revision, &record.differences(), notes);
         return Ok(v1::RestoreResponse { traffic, ..response });
     }
-    match backend.propose(action, author, None).await?.answer {
+    match backend.append(admitted, author, None).await?.answer {
         Answer::Changed(Changed { record, deadline }) => {
             let response = budget.restore_response(record.revision, &record.differences(), notes);
             Ok(v1::RestoreResponse {

@@ -1,21 +1,18 @@
 //! Validates and commits a change of the site.
 //!
-//! The steps are: preview the change on the local state, check that this host can run the result, propose it, and wait
-//! for the workers. A local refusal is rechecked after a linearizable read, so it is as reliable as a refusal by the
-//! leader.
+//! The steps are: preview the change on the local state, take it through the gate, check that this host can run the result,
+//! propose it, and wait for the workers. A refusal of the preview is rechecked after a linearizable read, so it is as
+//! reliable as a refusal by the leader.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use bridge_model::preflight::capacity::Meter;
-use bridge_model::preflight::tags;
 use bridge_model::replicated::{
     Action, Answer, Author, Change, Member, MemberRole, NodeId, ObjectChange, Refusal, Replicated,
     RequestId, WallTime,
 };
 use bridge_model::topology::{Difference, ObjectRef, Topology};
 use bridge_model::types::Revision;
-use parking_lot::Mutex;
 use prost::Message as _;
 use proto::failure::Failure;
 use proto::v1::ErrorReason;
@@ -23,8 +20,9 @@ use tokio::time::Instant;
 use tonic::metadata::MetadataMap;
 
 use super::super::{Backend, LocalHost, fingerprint, wire};
+use super::gate::{Admitted, Candidate, Gatekeeper, Intent};
 use super::size_limit::{Offset, SizeBudget};
-use super::{Reach, exceeded, in_background, notes_of_other_hosts, predict_traffic};
+use super::{Reach, in_background, notes_of_other_hosts, predict_traffic};
 use crate::host::SILENCE;
 
 /// How long a response waits for the workers to apply the change.
@@ -32,12 +30,8 @@ const PROGRAM_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum time that a request waits for this member to catch up with the leader.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// An action that every release refuses. Proposing it uses up a request ID, or fetches the answer that the ID has had.
-const VOID: Action = Action::Rollback { to: Revision(u64::MAX), expected: None };
-
 /// The options of a change request.
 #[derive(Clone, Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub(super) struct ChangeOptions {
     pub(super) author: Author,
     /// The request ID, which makes retries idempotent.
@@ -50,8 +44,7 @@ pub(super) struct ChangeOptions {
     pub(super) text: Option<String>,
     /// Whether `text` was read from the site file.
     pub(super) is_reload: bool,
-    /// The objects return to what was stored before, so the checks for new objects do not apply.
-    pub(super) is_return: bool,
+    pub(super) intent: Intent,
 }
 
 /// The result of a successful or validated change.
@@ -79,6 +72,8 @@ pub(super) struct Outcome {
     pub(super) traffic: Option<proto::v1::TrafficImpact>,
     /// Of a dry run: the owner that the author acts as, or an empty text.
     pub(super) acting_owner: Option<String>,
+    /// Of a dry run: the terms of the author's scope, if it has limits.
+    pub(super) acting_scope: Vec<String>,
 }
 
 /// A rejected change, with enough detail for a batch to name the failing step.
@@ -153,7 +148,7 @@ impl Plan {
 pub(super) struct Changer {
     pub(super) backend: Arc<dyn Backend>,
     pub(super) host: Arc<dyn LocalHost>,
-    pub(super) meter: Arc<Mutex<Meter>>,
+    pub(super) gate: Gatekeeper,
 }
 
 impl Changer {
@@ -181,7 +176,7 @@ impl Changer {
     ) -> Result<Outcome, Rejected> {
         let begun = Instant::now();
         if self.is_repeated(&options) {
-            return self.propose_unchecked(action, options, begun).await;
+            return self.use_request_id(options, begun).await;
         }
         let asked = Arc::new((action.clone(), options.author.clone()));
         let preview = |state: &Arc<Replicated>| {
@@ -203,7 +198,7 @@ impl Changer {
                 Err(failure) => return Err(failure.into()),
             }
             if self.is_repeated(&options) {
-                return self.propose_unchecked(action, options, begun).await;
+                return self.use_request_id(options, begun).await;
             }
             planned = preview(&state).await?;
         }
@@ -211,23 +206,23 @@ impl Changer {
             && options.request.is_some()
             && !options.validate_only
         {
-            // Propose it anyway, so that the log records the refusal and a duplicate of the request that is still in
-            // flight cannot succeed.
-            let is_limited = options.author.scope.is_limited();
-            return self.propose_unchecked(action, options, begun).await.map_err(|rejected| {
-                let is_void =
-                    is_limited && rejected.failure.reason == ErrorReason::RevisionCompacted;
+            // Have the log record the refusal, so that a duplicate of the request that is still in flight cannot
+            // succeed.
+            return self.use_request_id(options, begun).await.map_err(|rejected| {
+                let is_void = rejected.failure.reason == ErrorReason::RevisionCompacted;
                 if is_void { refusal.clone().into() } else { rejected }
             });
         }
         let Plan { site, objects, differences, is_owned } = planned?;
         let idle = differences.is_empty();
-        if !idle {
-            if !options.is_return {
-                check_tags(&options.author, &state.topology, &site)?;
-            }
-            check_capacity(&self.meter, options.is_return, &state.topology, &site).await?;
-        }
+        let candidate = Candidate {
+            intent: options.intent,
+            action,
+            author: options.author.clone(),
+            state: Arc::clone(&state),
+            site: Arc::clone(&site),
+        };
+        let admitted = self.gate.admit(&self.host, candidate).await?;
         let mut notes = if is_owned {
             self.host.check_owned(Arc::clone(&site)).await?
         } else {
@@ -242,7 +237,9 @@ impl Changer {
         if options.validate_only {
             let traffic = Some(predict_traffic(&*self.backend, &*self.host, &state, &site).await?);
             let owner = options.author.owner().map(ToString::to_string).unwrap_or_default();
-            return Ok(Outcome { traffic, acting_owner: Some(owner), ..rest });
+            let scope = &options.author.scope;
+            let acting_scope = if scope.is_limited() { scope.terms() } else { Vec::new() };
+            return Ok(Outcome { traffic, acting_owner: Some(owner), acting_scope, ..rest });
         }
         match options.text {
             Some(text) if options.is_reload => self.host.offer_loaded_file(&site, text),
@@ -252,7 +249,7 @@ impl Changer {
         if idle && options.request.is_none() {
             return Ok(self.wait_for_workers(rest, begun).await);
         }
-        let proposed = self.backend.propose(action, options.author, options.request).await?;
+        let proposed = self.backend.append(admitted, options.author, options.request).await?;
         let outcome = self.outcome(&proposed.answer, Some(proposed.leader), rest)?;
         Ok(self.wait_for_workers(outcome, begun).await)
     }
@@ -280,16 +277,13 @@ impl Changer {
         Ok(notes)
     }
 
-    /// Proposes the action without local checks. A repeated request gets its original answer.
-    async fn propose_unchecked(
+    /// Uses up the request's ID without changing the site. A repeated request gets its original answer.
+    async fn use_request_id(
         &self,
-        action: Action,
         options: ChangeOptions,
         begun: Instant,
     ) -> Result<Outcome, Rejected> {
-        // Before log version 4, only the local check enforces all the limits of a credential.
-        let action = if options.author.scope.is_limited() { VOID } else { action };
-        let proposed = self.backend.propose(action, options.author, options.request).await?;
+        let proposed = self.backend.append(Admitted::VOID, options.author, options.request).await?;
         self.replay(&proposed.answer, Some(proposed.leader), begun).await
     }
 
@@ -372,36 +366,6 @@ fn outdated_note(state: &Replicated, answer: &Answer) -> Option<String> {
     ))
 }
 
-/// Checks that a change lets no further access port send into the VLANs of a trunk. An earlier site may be restored by
-/// forcing its export into a site without trunks.
-fn check_tags(author: &Author, before: &Topology, after: &Topology) -> Result<(), Failure> {
-    let errors = tags::newly_exposed(before, after);
-    let may_recover = !author.scope.is_limited() && before.trunks.is_empty();
-    if errors.is_empty() || may_recover && author.force {
-        return Ok(());
-    }
-    let mut failure = Failure::from(&Refusal::Limits(errors));
-    if may_recover {
-        failure.message.push_str(". To restore an earlier site as it was, add --force");
-    }
-    Err(failure)
-}
-
-/// Checks that a change of the site from `before` to `after` stays within the capacity limits. A site that was stored
-/// before may return, as long as it is small enough to be read.
-pub(in crate::api) async fn check_capacity(
-    meter: &Arc<Mutex<Meter>>,
-    is_return: bool,
-    before: &Arc<Topology>,
-    after: &Arc<Topology>,
-) -> Result<(), Failure> {
-    let check = if is_return { Meter::check_size } else { Meter::check };
-    let (meter, before, after) = (Arc::clone(meter), Arc::clone(before), Arc::clone(after));
-    in_background(move || check(&mut meter.lock(), &before, &after))
-        .await?
-        .map_err(|excess| exceeded(&excess))
-}
-
 impl Outcome {
     /// Converts the outcome to a response that fits into `budget`.
     pub(super) fn into_response(self, mut budget: SizeBudget) -> proto::v1::ChangeResponse {
@@ -412,6 +376,7 @@ impl Outcome {
             leader: self.leader,
             silent_hosts: self.silent,
             acting_owner: self.acting_owner,
+            acting_scope: self.acting_scope,
             confirm_deadline: self.deadline.map(proto::replicated::timestamp),
             ..Default::default()
         };

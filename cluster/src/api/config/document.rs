@@ -22,16 +22,30 @@ pub struct Replacing<'a> {
 }
 
 /// Parses a document that replaces all objects of its author. Unedited copies of other owners' objects are left out,
-/// so that an outdated export neither undoes their changes nor is refused for them.
+/// so that an outdated export neither undoes their changes nor is refused for them. Objects beyond the author's limits
+/// count as the rest of the site.
 pub fn read_whole(source: &str, text: &str, how: &Replacing<'_>) -> Result<Topology, Failure> {
     let Replacing { state, author, last_document, tolerance } = *how;
     capacity::check_entries(&state.topology, text).map_err(|excess| exceeded(&excess))?;
-    let (own, others) = state.topology.split(author.owner());
+    let (mut own, mut others) = state.topology.split(author.owner());
+    for object in author.scope.out_of_reach(&state.topology) {
+        own.take(&object.reference());
+        others.put(object);
+    }
     let parsed = site::parse_beside(source, text, &others, state.foreign_copies(author));
     Baseline { site: &own, last_document, tolerance }
         .check(text, parsed.as_ref().ok())
         .map_err(|truncation| truncated(source, &truncation, tolerance))?;
     parsed.map_err(|errors| failures::site(&errors))
+}
+
+/// Adds the objects to a pruning document that it lacks and that its author may not remove.
+pub(super) fn spare(document: &mut Topology, current: &Topology, author: &Author) {
+    for object in author.scope.out_of_reach(current) {
+        if document.object(&object.reference()).is_none() {
+            document.put(object);
+        }
+    }
 }
 
 /// Parses a document whose objects are merged into `base`.
@@ -56,6 +70,6 @@ pub fn truncated(source: &str, truncation: &Truncation, tolerance: Tolerance) ->
 }
 
 /// Returns the error for a site that would exceed a capacity limit.
-pub fn exceeded(excess: &Excess) -> Failure {
+pub(super) fn exceeded(excess: &Excess) -> Failure {
     Failure::new(ErrorReason::LimitExceeded, excess.to_string()).with("limit", &excess.limit())
 }

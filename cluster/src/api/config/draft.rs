@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bridge_model::replicated::{Change, Edit, Etag, Object, Preconditions, Presence, Replicated};
-use bridge_model::text::abridge;
 use bridge_model::topology::ObjectRef;
 use bridge_model::types::Revision;
 use proto::failure::{BadField, Failure};
@@ -17,11 +16,10 @@ use proto::v1::{self, ErrorReason};
 
 use super::super::failures;
 use super::change::Rejected;
+use super::unseen_keys::KeptKeys;
 
 /// Maximum number of steps in a batch.
 pub(super) const STEP_LIMIT: usize = 10_000;
-/// Maximum number of objects that a note names.
-const LISTED_MAX: usize = 5;
 
 /// One requested step, with the batch index that prefixes its field paths in errors.
 #[derive(Clone, Copy, Debug)]
@@ -51,8 +49,7 @@ pub(super) struct Draft {
     read: Vec<ObjectRef>,
     /// The state of each edited object after the steps so far. `None` means deleted.
     edited: BTreeMap<ObjectRef, Option<Object>>,
-    /// The objects that keep keys which the client cannot see, with those keys.
-    kept: Vec<(ObjectRef, Vec<&'static str>)>,
+    kept: KeptKeys,
 }
 
 impl Draft {
@@ -86,15 +83,7 @@ impl Draft {
 
     /// Says which keys were kept although the request left them out.
     pub(super) fn note(&self) -> Option<String> {
-        let kept =
-            self.kept.iter().map(|(object, keys)| format!("{} of {object}", keys.join(" and ")));
-        (!self.kept.is_empty()).then(|| {
-            format!(
-                "these keys stay, because the client may not know them: {}. To clear one, use a newer \
-                 `sluice`, or name it in update_mask",
-                abridge(kept, LISTED_MAX)
-            )
-        })
+        self.kept.note("name it in update_mask")
     }
 
     /// Whether the change was refused only because the draft was based on stale state.
@@ -175,7 +164,7 @@ impl Draft {
             kept = resource::keep_unseen_keys(&current, merged, mask, client);
         }
         if !kept.is_empty() {
-            self.kept.push((reference.clone(), kept));
+            self.kept.0.push((reference.clone(), kept));
         } else if let Some(object) = replacement {
             let presence = if request.allow_missing { Presence::Any } else { Presence::Present };
             self.guard(reference.clone(), etag);

@@ -4,6 +4,7 @@ mod change;
 mod changes_service;
 mod document;
 mod draft;
+mod gate;
 mod other_hosts;
 mod read;
 mod rollback;
@@ -11,6 +12,7 @@ mod service;
 mod size_limit;
 mod traffic;
 mod undo;
+mod unseen_keys;
 mod vtep_scripts;
 mod watch;
 
@@ -19,7 +21,7 @@ use std::time::Duration;
 
 use bridge_model::preflight::truncation::{Tolerance, Truncation};
 use bridge_model::replicated::{
-    Author, Change, Edit, Preconditions, Presence, Replicated, RequestId,
+    Author, Change, Edit, Etag, Preconditions, Presence, Replicated, RequestId,
 };
 use bridge_model::topology::{ObjectRef, Prune, Topology};
 use bridge_model::types::Revision;
@@ -30,17 +32,21 @@ use proto::release::Release;
 use proto::resource;
 use proto::v1::batch_change_request::step::Step;
 use proto::v1::{self, ErrorReason};
-use tokio::sync::{Semaphore, watch as channel};
+use tokio::sync::{Semaphore, SemaphorePermit, watch as channel};
 use tonic::{Extensions, Response, Status};
 
+pub(super) use self::change::caught_up_state;
 use self::change::{ChangeOptions, Changer, Outcome};
-pub(super) use self::change::{caught_up_state, check_capacity};
-pub use self::document::{Replacing, exceeded, read_whole, truncated};
+use self::document::exceeded;
+pub use self::document::{Replacing, read_whole, truncated};
 use self::draft::{Draft, DraftError, RequestedStep};
+pub use self::gate::{Admitted, objected};
+pub(super) use self::gate::{Candidate, Gatekeeper, Intent};
 pub(super) use self::other_hosts::{Reach, notes_of_other_hosts};
 pub(super) use self::rollback::Back;
 pub(super) use self::size_limit::SizeBudget;
 pub(super) use self::traffic::predict_traffic;
+use self::unseen_keys::KeptKeys;
 pub use self::watch::StreamPermit;
 use super::caller::{AccessControl, acting_as};
 use super::survey::Surveyor;
@@ -78,7 +84,7 @@ impl ConfigService {
         let access =
             AccessControl { backend: Arc::clone(&backend), host: Arc::clone(&host), audit };
         Self {
-            changer: Changer { backend, host, meter: Arc::default() },
+            changer: Changer { backend, host, gate: Gatekeeper::default() },
             access,
             watches,
             stopping,
@@ -243,8 +249,7 @@ impl ConfigService {
         let (prune, allow_empty) = (request.prune, request.allow_empty);
         let (state, author, host) =
             (Arc::clone(state), author.clone(), Arc::clone(&self.changer.host));
-        let slot = PARSER_SLOTS.acquire().await;
-        let slot = slot.map_err(|error| Failure::new(ErrorReason::Internal, error.to_string()))?;
+        let slot = parser_slot().await?;
         in_background(move || {
             // The thread keeps the slot, because it runs on if the client gives up.
             let _slot = slot;
@@ -268,12 +273,19 @@ impl ConfigService {
     async fn apply_document(
         &self,
         request: &v1::ApplyRequest,
+        client: Release,
         confirm_timeout: Option<Duration>,
         mut options: ChangeOptions,
     ) -> Result<Outcome, Failure> {
         let mut change = Change { confirm_timeout, ..Change::default() };
+        let mut note = None;
         if !self.changer.is_repeated(&options) {
-            let mut state = self.backend().state();
+            // A member that lags may not have the objects to spare yet.
+            let mut state = if request.prune && options.author.scope.is_limited() {
+                caught_up_state(self.backend()).await
+            } else {
+                self.backend().state()
+            };
             let mut parsed = self.parse(request, &state, &options.author).await;
             if parsed.is_err() && !request.prune {
                 // The document may refer to objects that this member has not applied yet.
@@ -285,11 +297,16 @@ impl ConfigService {
             }
             // The state that was just read may show that the request is a retry.
             if !self.changer.is_repeated(&options) {
-                let document = parsed?;
+                let (mut document, kept) = self.keep_unseen_keys(parsed?, request, client).await?;
+                if request.prune {
+                    document::spare(&mut document, &state.topology, &options.author);
+                }
                 let is_whole =
                     request.prune || state.topology.merge(&document, Prune::Keep) == document;
                 let is_suspect = Truncation::of(&request.document).is_some();
-                let is_site_file = is_whole && !is_suspect && options.author.owner().is_none();
+                let is_as_written = kept.note.is_none() && options.author.scope.is_empty();
+                let is_site_file = is_whole && !is_suspect && is_as_written;
+                (note, change.preconditions.etags) = (kept.note, kept.etags);
                 options.text = is_site_file.then(|| request.document.clone());
                 options.overwrites = request.prune;
                 change.edits = edits(document, request.prune);
@@ -300,7 +317,36 @@ impl ConfigService {
                     .or(harmless_at.then_some(state.revision));
             }
         }
-        self.changer.change(change, options).await.map_err(|rejected| rejected.failure)
+        let made = self.changer.change(change, options).await;
+        let mut outcome = made.map_err(|rejected| rejected.failure)?;
+        outcome.notes.splice(..0, note);
+        Ok(outcome)
+    }
+
+    /// Gives the objects of a request's document the keys that its client cannot see.
+    async fn keep_unseen_keys(
+        &self,
+        mut document: Topology,
+        request: &v1::ApplyRequest,
+        client: Release,
+    ) -> Result<(Topology, Kept), Failure> {
+        if unseen_keys::at_risk(&document, client).next().is_none() {
+            return Ok((document, Kept::default()));
+        }
+        // A member that lags may not have the keys to keep yet.
+        let (state, text) = (caught_up_state(self.backend()).await, request.document.clone());
+        let slot = parser_slot().await?;
+        in_background(move || {
+            let _slot = slot;
+            let kept = KeptKeys::of_document(&mut document, &text, &state.topology, client);
+            let note = kept.note("write it into the document with its default value");
+            let etags = kept.0.into_iter().filter_map(|(object, _)| {
+                let etag = Etag(state.stamps.get(&object)?.changed);
+                Some((object, etag))
+            });
+            (document, Kept { note, etags: etags.collect() })
+        })
+        .await
     }
 
     async fn load_file(&self, options: ChangeOptions) -> Result<Outcome, Failure> {
@@ -323,7 +369,9 @@ impl ConfigService {
             Some(began) if rejected.failure.reason == ErrorReason::RevisionMismatch => {
                 failures::stale_site_file(began)
             }
-            _ if rejected.failure.reason == ErrorReason::LimitExceeded => {
+            _ if [ErrorReason::LimitExceeded, ErrorReason::SiteInvalid]
+                .contains(&rejected.failure.reason) =>
+            {
                 self.host().site_file_refused(&rejected.failure);
                 rejected.failure
             }
@@ -337,6 +385,19 @@ impl ConfigService {
         let state = self.backend().state();
         if state.pending_confirm.is_some() { Ok(state) } else { self.backend().read().await }
     }
+}
+
+/// The outcome of keeping unseen keys in a document.
+#[derive(Default)]
+struct Kept {
+    note: Option<String>,
+    /// The versions of the objects that the keys were taken from.
+    etags: Vec<(ObjectRef, Etag)>,
+}
+
+async fn parser_slot() -> Result<SemaphorePermit<'static>, Failure> {
+    let slot = PARSER_SLOTS.acquire().await;
+    slot.map_err(|error| Failure::new(ErrorReason::Internal, error.to_string()))
 }
 
 /// Runs work whose duration grows with the site on a blocking thread, so that it delays neither other requests nor
@@ -397,6 +458,6 @@ fn change_options(
         overwrites: false,
         text: None,
         is_reload: false,
-        is_return: false,
+        intent: Intent::Edit,
     })
 }

@@ -15,7 +15,7 @@ use proto::v1::{self, ErrorReason};
 
 use super::super::{failures, wire};
 use super::change::{ChangeOptions, Outcome, Rejected};
-use super::{ConfigService, confirm_timeout, in_background, undo};
+use super::{ConfigService, Intent, confirm_timeout, in_background, undo};
 
 impl ConfigService {
     pub(super) async fn roll_back(
@@ -23,7 +23,7 @@ impl ConfigService {
         request: &v1::RollbackRequest,
         options: ChangeOptions,
     ) -> Result<Outcome, Rejected> {
-        let options = ChangeOptions { overwrites: true, is_return: true, ..options };
+        let options = ChangeOptions { overwrites: true, intent: Intent::GoBack, ..options };
         let (to, undone) =
             (wire::revision(request.to_revision), wire::revision(request.undo_revision));
         let is_undo = request.last_change || undone.is_some();

@@ -115,7 +115,7 @@ impl GatewayConfig for ConfigService {
             let options =
                 change_options(author, (&request.request_id, digest), request.validate_only)?;
             let confirm = confirm_timeout(request.confirm_timeout.as_ref())?;
-            self.apply_document(&request, confirm, options).await
+            self.apply_document(&request, client(&metadata), confirm, options).await
         };
         let asked = (request.request_id.as_str(), &request);
         let outcome = self.access.perform(&extensions, path::APPLY, asked, work).await?;

@@ -1,9 +1,9 @@
 //! Checks the figures in docs/reference/limits.md against the constants that enforce them.
 
-use bridge_model::compile::Numbering;
+use bridge_model::compile::{HostView, Numbering};
 use bridge_model::lacp::MAX_NODE;
 use bridge_model::preflight::capacity::{
-    COUNT_LIMITS, DOCUMENT_BYTES, DOCUMENT_VALUES, OBJECT_BYTES,
+    CARRIED_LINKS, COUNT_LIMITS, DOCUMENT_BYTES, DOCUMENT_VALUES, OBJECT_BYTES,
 };
 use bridge_model::topology::{Route, Seed, Topology};
 use bridge_model::types::{BridgePortId, Name, SegmentId};
@@ -140,6 +140,8 @@ fn documented_limits_match_the_constants() {
         ("mistakes that are printed", failure::VIOLATION_LIMIT),
         ("mistakes that are printed", failure::MESSAGE_LIMIT),
         ("VLAN links of one bridge", SegmentId::MAX.0.into()),
+        ("pairs of a VLAN link", CARRIED_LINKS),
+        ("the same over all bridges", HostView::BRIDGE_PORTS_MAX),
         ("hosts of one LAG", usize::from(MAX_NODE) + 1),
         ("`addresses` of one", Seed::ADDRESSES_MAX),
         ("next hops", Route::MAX_NEXT_HOPS),

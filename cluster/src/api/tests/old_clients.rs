@@ -1,4 +1,4 @@
-//! Tests of updates by clients that do not know every key.
+//! Tests of updates and documents by clients that do not know every key.
 
 use bridge_model::site;
 use proto::v1;
@@ -69,4 +69,41 @@ async fn user_agent_says_which_keys_a_client_knows() {
 
         assert_eq!(keys(&served), [true, is_kept, is_kept], "{agent}");
     }
+}
+
+#[tokio::test]
+async fn document_keeps_the_keys_that_its_client_cannot_see_unless_it_names_them() {
+    for (agent, written, expected) in [
+        ("sluice/0.3.1", "", [true, true, true]),
+        ("sluice/0.3.1", ", isolated: false", [true, false, true]),
+        ("sluice/0.3.1", ", sourceGuard: off", [true, true, false]),
+        ("sluice/0.4.0", "", [true, false, false]),
+    ] {
+        for prune in [false, true] {
+            let served = guarded().await;
+            let text = PLAIN.replace(" KEYS", &format!(", description: edited{written}"));
+            let body = json!({ "document": text, "prune": prune }).to_string();
+
+            let (.., answer) =
+                served.http(&format!("POST /v1:apply\nuser-agent: {agent}"), &body).await;
+
+            assert_eq!(keys(&served), expected, "{agent} {written}: {answer}");
+            let is_kept = expected[1] || expected[2];
+            assert_eq!(answer["notes"].to_string().contains("these keys stay"), is_kept);
+            // A text without the kept keys must not become the site file.
+            assert_eq!(*served.host.offered.lock() == Some(text), !is_kept);
+        }
+    }
+}
+
+#[tokio::test]
+async fn document_of_an_old_client_keeps_the_vnis_of_a_tunnel() {
+    let served = serve().await;
+    let text = "tunnelZones: [{name: dc, kind: vxlan}]\ntunnels: [{name: hv, zone: dc, remote: 192.0.2.9}]";
+    served.apply(document(&text.replace("2.9", "2.9, vnis: all"))).await.unwrap();
+
+    let unedited = served.apply(document(text)).await.unwrap();
+    let cleared = served.apply(document(&text.replace("2.9", "2.9, vnis: none"))).await.unwrap();
+
+    assert_eq!([unedited.differences.len(), cleared.differences.len()], [0, 1]);
 }

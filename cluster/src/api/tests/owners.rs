@@ -1,11 +1,14 @@
 //! Tests of owners in the API.
 
+use bridge_model::replicated::Scope;
+use cluster_security::Caller;
 use proto::v1::ErrorReason;
+use proto::v1::gateway_config_server::GatewayConfig as _;
 use proto::{replicated, v1};
 use serde_json::json;
 
-use super::super::Backend as _;
 use super::super::testing::{TestServer, document, serve};
+use super::super::{Backend as _, ConfigService};
 
 const OWN: &str = "gatewayBridges: [{name: gw}]\nbridges: [{name: web}]";
 const NET: &str = "bridges: [{name: net}]\nvlanLinks: [{gatewayBridge: gw, vid: 100, bridge: net}]";
@@ -120,4 +123,37 @@ async fn repeated_request_notes_that_its_object_is_gone() {
     let notes = served.apply(create).await.unwrap().notes;
 
     assert!(notes.concat().contains("bridges/web has changed since"), "{notes:?}");
+}
+
+#[tokio::test]
+async fn prune_spares_the_owners_objects_that_its_credential_may_not_change() {
+    const HANDED: &str = "tunnels: [{name: hv, zone: dc, remote: 192.0.2.9, vnis: 100-199}]\n\
+        vlans: [{vid: 100-101, vni: '{vid}'}, {vid: 300}]";
+    for (limit, gone) in [
+        ("vids=100-199", "bridges/vlan101 vlanLinks/gw/101"),
+        (
+            "kinds=bridges,vlanLinks",
+            "bridges/vlan101 bridges/vlan300 vlanLinks/gw/101 vlanLinks/gw/300",
+        ),
+    ] {
+        let served = serve().await;
+        served
+            .apply(document(&format!("{OWN}\ntunnelZones: [{{name: dc, kind: vxlan}}]")))
+            .await
+            .unwrap();
+        served.apply(pruning("tenant", HANDED)).await.unwrap();
+        let (_stop, stopping) = tokio::sync::watch::channel(false);
+        let service =
+            ConfigService::new(served.member.clone(), served.host.clone(), None, stopping);
+        let mut request = tonic::Request::new(pruning("", "vlans: [{vid: 100, vni: 100}]"));
+        let scope = Scope::from_terms(["owner=tenant", limit]).unwrap();
+        let mut caller = Caller::local("tenant");
+        caller.scope = scope;
+        request.extensions_mut().insert(caller);
+
+        let answer = service.apply(request).await.unwrap().into_inner();
+
+        let objects: Vec<_> = answer.differences.iter().map(|it| it.object.as_str()).collect();
+        assert_eq!(objects.join(" "), gone);
+    }
 }

@@ -22,6 +22,7 @@ use std::sync::Arc;
 
 use bridge_model::fnv;
 use bridge_model::preflight::capacity::DOCUMENT_BYTES;
+use bridge_model::preflight::gate::Way;
 use bridge_model::text::{self, NotText};
 use bridge_model::types::Revision;
 use parking_lot::Mutex;
@@ -279,6 +280,11 @@ pub fn heading(revision: Revision) -> String {
 pub fn heading_of(text: &str) -> Option<Revision> {
     let (revision, _) = text.strip_prefix(HEADING)?.split_once('.')?;
     revision.parse().ok().map(Revision)
+}
+
+/// How the gate takes a site file where no site is stored. The daemon's copy may be all that is left of a store.
+pub fn way_of_first_file(text: &str) -> Way {
+    if heading_of(text).is_some() { Way::Restore } else { Way::FirstFile }
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use self::mac_policies::Policies;
 use self::planned_port::{Egress, PlannedPort, push_tags};
 use self::port_object::PortObject;
 use super::flood_groups;
+use crate::compile::input::HostView;
 use crate::compile::numbering::{BridgePortKey, Domain, Numbering, trunk_port_key};
 use crate::compile::output::{
     BridgePort, BridgePortRoute, CompileError, FidTable, ISOLATED_GROUP, PushTags, Redirect,
@@ -29,19 +30,34 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    pub(crate) fn new(local: &Local<'_>) -> Self {
-        let mut plan = Self { domains: BTreeMap::new() };
-        plan.add_access_ports(local);
-        plan.add_links(local);
-        plan.add_transit(local);
+    pub(crate) fn new(local: &Local<'_>) -> Result<Self, CompileError> {
+        let mut plan = Self::without_peers(local)?;
         plan.add_peers(local);
-        plan.add_remote_segments(local);
         let policies = Policies::new(local.topology);
         plan.set_policies(&policies);
         for (domain, bridge_ports) in &mut plan.domains {
             standby::plan(local, &policies, domain, bridge_ports);
         }
-        plan
+        Ok(plan)
+    }
+
+    /// Plans all but the tunnel peers. Those are only counted, because a short site can have millions of pairs of
+    /// peer and bridge, which would exhaust the memory before the image refuses them.
+    pub(crate) fn without_peers(local: &Local<'_>) -> Result<Self, CompileError> {
+        let mut plan = Self { domains: BTreeMap::new() };
+        plan.add_access_ports(local);
+        plan.add_links(local);
+        plan.add_transit(local);
+        plan.add_remote_segments(local);
+        let limit = HostView::BRIDGE_PORTS_MAX;
+        let planned = plan.domains.values().map(|bridge_ports| bridge_ports.len() + 1).sum();
+        let bridges = plan.domains.keys().filter_map(|domain| tunnelled_bridge(local, domain));
+        let mut peers = bridges.flat_map(|(bridge, _)| peers_of(local, bridge));
+        let at_most = plan.domains.len() * local.underlay.peers.list.len();
+        let fits = |room| at_most <= room || peers.nth(room).is_none();
+        let is_within = limit.checked_sub(planned).is_some_and(fits);
+        drop(peers);
+        if is_within { Ok(plan) } else { Err(CompileError::TooManyBridgePortsInAll { limit }) }
     }
 
     fn set_policies(&mut self, policies: &Policies<'_>) {

@@ -192,3 +192,40 @@ fn removed_transparent_bridges_count_towards_limit_during_change() {
         assert_eq!(Lint::of(&after).worsened(&Lint::of(&before)).is_empty(), fits);
     }
 }
+
+/// Host `b` with 1024 VLANs, each of which `tunnels` tunnels carry.
+fn carried_by(tunnels: usize) -> Topology {
+    let mut text = "
+hosts: [{name: b, vtep: 10.0.0.1, underlay: [{interface: e9, addresses: 10.0.0.1/8}]}]
+tunnelZones: [{name: dc, kind: vxlan, hosts: [b]}]
+gatewayBridges: [{name: gw}]
+trunks: [{name: t, gatewayBridge: gw, host: b, interface: e0}]
+vlans: [{vid: 1-1024, vni: '{vid+10000}'}]
+tunnels:
+"
+    .to_owned();
+    for n in 0..tunnels {
+        let remote = format!("10.1.{}.{}", n / 200, 1 + n % 200);
+        writeln!(
+            text,
+            "- {{name: hv{n}, zone: dc, remote: {remote}, vnis: all, bridges: [vlan1]}}"
+        )
+        .unwrap();
+    }
+    parse("test", &text).unwrap()
+}
+
+#[test]
+fn bridge_ports_of_all_bridges_are_counted_before_any_is_compiled() {
+    // Each bridge has its VLAN link, the tunnels and the unused number.
+    let (full, over) = (carried_by(1022), carried_by(1023));
+
+    assert_eq!(excesses(&full), [""; 0]);
+    let expected = "hosts/b: it cannot run 1049600 ports, VLAN links and tunnel peers in all its \
+                    bridges together: a host carries at most 1048576";
+    assert_eq!(excesses(&over), [expected]);
+    let lint = Lint::of(&full);
+    assert!(lint.follow(&over).follow(&full) == lint);
+    // Only an image would find this excess, if the compiler did not count.
+    assert!(!compiles_on_b(&over, &mut Numbering::default()));
+}
