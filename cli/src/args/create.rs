@@ -37,6 +37,9 @@ pub(crate) struct Create {
     /// With --prune: change nothing if more than this many VLANs would be removed
     #[arg(long, value_name = "COUNT", requires = "prune")]
     pub(crate) max_prune: Option<usize>,
+    /// With `vlans -f`: let the table change or remove VNIs that VTEPs use
+    #[arg(long, requires = "file", requires = "object")]
+    pub(crate) renumber: bool,
     /// With `vlans -f`: the column or JSON field that holds a key, as in vid=ID; `vni=` says that none does
     #[arg(long, value_name = "KEY=HEADING", requires = "file", requires = "object")]
     pub(crate) column: Vec<NamedColumn>,

@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 use std::io::Write;
 
+use bridge_model::replicated::Scope;
 use proto::release::Release;
 use proto::v1::batch_change_request::step::Step;
 use proto::v1::{BatchChangeRequest, ChangeResponse, UpdateResourceRequest, batch_change_request};
@@ -131,12 +132,14 @@ impl<'a> Change<'a> {
         Ok(ChangeResponse { traffic: plan.traffic, ..send(attempt).await? })
     }
 
-    /// The owner that the change is made as, or an empty text. Only the daemon knows that of the credential, and it
-    /// tells from release 0.4.0 on.
-    pub(super) async fn acting_owner(&self) -> Result<Option<String>, Failure> {
+    /// The owner that the change is made as, or an empty text, and the limits of the credential. Only the daemon knows
+    /// these. It tells the owner from release 0.4.0 on, and the limits from 0.6.0 on.
+    pub(super) async fn acting_as(&self) -> Result<(Option<String>, Scope), Failure> {
         let attempt =
             Attempt { identity: &Identity::NONE, validate_only: true, expected_revision: 0 };
-        Ok(self.send(attempt, "look up the owner", &[]).await?.acting_owner)
+        let answer = self.send(attempt, "look up the owner", &[]).await?;
+        let scope = Scope::from_terms(answer.acting_scope.iter().map(String::as_str));
+        Ok((answer.acting_owner, scope.unwrap_or_default()))
     }
 
     async fn send(

@@ -8,6 +8,7 @@ mod tests;
 use std::io::Write;
 use std::path::PathBuf;
 
+use bridge_model::replicated::Object;
 use bridge_model::site::vlan_table::{self, InvalidTable};
 use bridge_model::text::{Quoted, abridge};
 use proto::v1::batch_change_request::step::Step;
@@ -53,7 +54,8 @@ pub(super) async fn run<W: Write>(
     if let Some(exit) = change.report_if_repeated(out).await? {
         return Ok(exit);
     }
-    let owner = match change.acting_owner().await? {
+    let (owner, scope) = change.acting_as().await?;
+    let owner = match owner {
         Some(owner) => owner,
         None if given.prune => {
             return Err(request::upgrade_required("this member", "cannot prune VLANs"));
@@ -67,6 +69,8 @@ pub(super) async fn run<W: Write>(
         assignments: &given.assignments,
         owner: &owner,
         prune_max: given.prune.then(|| given.max_prune.unwrap_or(usize::MAX)),
+        spared: scope.out_of_reach(&site.topology).iter().map(Object::reference).collect(),
+        may_renumber: given.renumber,
     };
     let Merged { objects, removed, notes } = import.merge(&table)?;
     let puts = objects.values().map(|object| {

@@ -25,6 +25,10 @@ pub(super) struct Import<'a> {
     pub(super) owner: &'a str,
     /// The most unlisted VLANs of that owner that may be removed; `None` if they stay.
     pub(super) prune_max: Option<usize>,
+    /// The owner's objects that the credential may not remove.
+    pub(super) spared: BTreeSet<ObjectRef>,
+    /// Whether bridges may lose the VNIs by which VTEPs know them.
+    pub(super) may_renumber: bool,
 }
 
 #[derive(Debug, Default)]
@@ -93,6 +97,7 @@ impl Import<'_> {
             ));
         }
         self.check_vnis(&merged, &vnis.rows)?;
+        self.check_renumbering(&merged)?;
         Ok(merged)
     }
 
@@ -102,6 +107,7 @@ impl Import<'_> {
 
     fn may_prune(&self, object: &ObjectRef) -> bool {
         self.prune_max.is_some()
+            && !self.spared.contains(object)
             && self.owner == self.site.owner_of(object).map_or("", Name::as_str)
     }
 

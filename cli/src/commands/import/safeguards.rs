@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bridge_model::replicated::Object;
 use bridge_model::site::vlan_table::{Column, InvalidTable, Row, Table};
 use bridge_model::text::{Quoted, abridge};
-use bridge_model::topology::{Kind, LinkKey, ObjectRef, VlanLink};
+use bridge_model::topology::{ControlPlane, Kind, LinkKey, ObjectRef, VlanLink};
 use bridge_model::types::{Name, Vni};
 
 use super::super::delete;
@@ -99,6 +100,36 @@ impl Import<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Refuses to take from a bridge the VNI by which VTEPs reach it, as a broken lookup in a spreadsheet would.
+    pub(super) fn check_renumbering(&self, merged: &Merged) -> Result<(), Failure> {
+        let (site, index) = (self.site, self.site.index());
+        let has_controller =
+            site.tunnel_zones.values().any(|zone| zone.control_plane != ControlPlane::None);
+        let cut_off = merged.objects.values().filter_map(|object| {
+            let Object::Bridge(bridge) = object.bare() else { return None };
+            let name = &bridge.name;
+            let old = site.bridges.get(name)?.vni.filter(|old| Some(*old) != bridge.vni)?;
+            // The site's own hosts follow a new VNI together, but they need one.
+            let spans_hosts =
+                || index.port_hosts(name).any(|it| index.zones_of_host(it).count() > 0);
+            let is_used = has_controller
+                || index.tunnels_of_bridge(name).next().is_some()
+                || bridge.vni.is_none() && spans_hosts();
+            let new = bridge.vni.map_or_else(|| "none".to_owned(), |vni| vni.to_string());
+            is_used.then(|| format!("{name} ({old} -> {new})"))
+        });
+        let cut_off: Vec<_> = cut_off.collect();
+        if cut_off.is_empty() || self.may_renumber {
+            return Ok(());
+        }
+        Err(Failure::Site(format!(
+            "{} would cut these bridges off from their VTEPs, by changing their VNIs: {}\n  \
+             nothing was changed; check the table and `vni=`, or add --renumber if you mean it",
+            self.source,
+            abridge(cut_off, LISTED_MAX)
+        )))
     }
 }
 

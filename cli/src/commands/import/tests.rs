@@ -17,10 +17,25 @@ fn imported(
 ) -> Result<Topology, Failure> {
     let assignments: Vec<_> = keys.split_whitespace().map(str::to_owned).collect();
     let (owner, prune_max) = (pruned_owner.unwrap_or_default(), pruned_owner.map(|_| PRUNE_MAX));
-    let import = Import { site, source: "t.csv", assignments: &assignments, owner, prune_max };
+    merged(&Import { assignments: &assignments, owner, prune_max, ..plain(site) }, table)
+}
+
+fn plain(site: &Topology) -> Import<'_> {
+    Import {
+        site,
+        source: "t.csv",
+        assignments: &[],
+        owner: "",
+        prune_max: None,
+        spared: [].into(),
+        may_renumber: false,
+    }
+}
+
+fn merged(import: &Import<'_>, table: &str) -> Result<Topology, Failure> {
     let table = vlan_table::read(table, &[]).map_err(|why| invalid("t.csv", &why))?;
     let Merged { objects, removed, .. } = import.merge(&table)?;
-    let mut site = site.clone();
+    let mut site = import.site.clone();
     for object in objects.into_values() {
         site.put(object);
     }
@@ -162,4 +177,44 @@ fn prune_stops_at_its_limit() {
 
     assert!(refused.contains("lacks 4 of your VLANs, and --max-prune is 3: 2, 3, 4"), "{refused}");
     assert_eq!(imported(&before, "vid\n1-2\n", "", Some("")).unwrap().vlan_links.len(), 2);
+}
+
+#[test]
+fn vni_that_vteps_use_changes_only_with_renumber() {
+    let tunnel = |keys| format!("tunnels: [{{name: hv, zone: dc, remote: 192.0.2.9, {keys}}}]");
+    let port = "accessPorts: [{name: p, bridge: web, host: a, interface: vm}]";
+    for (zone, objects, refused) in [
+        ("none", tunnel("vnis: all"), [true, true, true]),
+        ("none", tunnel("vnis: 7"), [true, true, true]),
+        ("none", tunnel("bridges: [web]"), [true, true, true]),
+        ("evpn", "{}".to_owned(), [true, true, true]),
+        ("none", port.to_owned(), [true, false, false]),
+        ("none", tunnel("vnis: 8"), [false, false, false]),
+    ] {
+        let before = site(&format!(
+            "hosts: [{{name: a, vtep: 192.0.2.1}}]\nvlans: [{{vid: 9, name: web, vni: 7}}]\n\
+             tunnelZones: [{{name: dc, kind: vxlan, hosts: [a], controlPlane: {zone}}}]\n---\n{objects}"
+        ));
+        let is_refused = |(table, keys)| {
+            let failure = imported(&before, table, keys, None).err();
+            failure.is_some_and(|it| it.to_string().contains("VNIs: web (7 -> "))
+        };
+
+        let tables = [("vid,vni\n9,\n", ""), ("vid,vni\n9,8\n", ""), ("vid\n9\n", "vni={vid+10}")];
+        assert_eq!(tables.map(is_refused), refused, "{zone} {objects}");
+        assert_eq!(imported(&before, "vid,vni\n9,7\n", "", None).unwrap(), before);
+        let meant = merged(&Import { may_renumber: true, ..plain(&before) }, "vid,vni\n9,8\n");
+        assert_eq!(exported(&meant.unwrap()), "vid,name,vni,description\n9,web,8,\n");
+    }
+}
+
+#[test]
+fn prune_spares_the_vlans_beyond_the_credential() {
+    let before = site("vlans: [{vid: 1-3}]");
+    let scope = bridge_model::replicated::Scope::from_terms(["vids=1-2"]).unwrap();
+    let spared = scope.out_of_reach(&before).iter().map(Object::reference).collect();
+
+    let after = merged(&Import { prune_max: Some(1), spared, ..plain(&before) }, "vid\n1\n");
+
+    assert_eq!(after.unwrap(), site("vlans: [{vid: 1}, {vid: 3}]"));
 }
