@@ -184,7 +184,7 @@ fn queries(packet: &Packet<'_>) {
 }
 
 fn tunnels(payload: &[u8]) {
-    for protocol in [wire::ip::PROTOCOL_UDP, wire::ip::PROTOCOL_GRE] {
+    for protocol in [ip::PROTOCOL_UDP, ip::PROTOCOL_GRE] {
         let (source, destination) = ([192, 0, 2, 9].into(), [192, 0, 2, 1].into());
         let packet =
             Packet { source, destination, protocol, hop_limit: 1, dscp: 0, ecn: 0, payload };

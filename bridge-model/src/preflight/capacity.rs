@@ -10,7 +10,7 @@ mod meter;
 use std::collections::BTreeSet;
 
 pub use entries::check_entries;
-pub(super) use meter::Meter;
+pub use meter::Meter;
 
 pub use crate::site::object_counts::{COUNT_LIMITS, CountLimit, object_count};
 

@@ -8,5 +8,5 @@ pub mod drain;
 pub mod gate;
 pub mod impact;
 pub mod lint;
-mod tags;
+pub mod tags;
 pub mod truncation;

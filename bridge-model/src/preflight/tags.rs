@@ -15,7 +15,7 @@ pub(super) fn exposed_trunk<'a>(site: &'a Topology, port: &Name) -> Option<&'a T
 }
 
 /// An error for each such port that `after` has, and `before` has not.
-pub(super) fn newly_exposed(before: &Topology, after: &Topology) -> Vec<TopologyError> {
+pub fn newly_exposed(before: &Topology, after: &Topology) -> Vec<TopologyError> {
     let index = after.index();
     let changed = before.access_ports.diff(&after.access_ports).into_iter();
     let mut ports: BTreeSet<_> = changed.map(|(name, ..)| name).collect();

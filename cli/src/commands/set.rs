@@ -126,7 +126,7 @@ async fn selected(
 impl Update {
     fn into_step(self, site: &Topology) -> Result<Step, Failure> {
         let Self { current, etag, assignments } = self;
-        let assignments = resolve_relative(site, &current, assignments)?;
+        let assignments = resolve_relative(site, &current, &assignments)?;
         let changed = assign(&current, &assignments)?;
         let paths = update_mask(&assignments, &current, &changed);
         Ok(Step::Update(UpdateResourceRequest {

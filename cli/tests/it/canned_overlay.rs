@@ -61,12 +61,8 @@ fn up() -> Peer {
     }
 }
 
-fn reach(host: &str, state: &str, evidence: &str) -> proto::v1::PeerReach {
-    proto::v1::PeerReach {
-        host: host.to_owned(),
-        state: state.to_owned(),
-        evidence: evidence.to_owned(),
-    }
+fn reach(host: &str, state: &str, evidence: &str) -> PeerReach {
+    PeerReach { host: host.to_owned(), state: state.to_owned(), evidence: evidence.to_owned() }
 }
 
 /// One peer in each state.

@@ -112,8 +112,10 @@ class Scene:
     def start(self) -> None:
         self.shell(f"ip link add theirs type vxlan id {VNI} dstport 4789")
         # FRR prefers these routes to the leaf's, so every frame below follows a route that is not in the kernel.
-        self.shell("ip link add mgmt up type veth peer name mgmt-far; ip link set mgmt-far up; ip address add 198.51.100.1/24 dev mgmt\n"
-                   "for to in default 10.255.0.0/16 10.255.20.0/24; do ip route add $to via 198.51.100.254 proto dhcp metric 100; done")
+        self.shell("ip link add mgmt up type veth peer name mgmt-far; ip link set mgmt-far up\n"
+                   "ip address add 198.51.100.1/24 dev mgmt\n"
+                   "for to in default 10.255.0.0/16 10.255.20.0/24; do\n"
+                   "ip route add $to via 198.51.100.254 proto dhcp metric 100; done")
         self.gateway.start(json.dumps(_SITE))
         for claim, text in (("a missing FRR", "FRR does not answer"),
                             ("a VNI that the kernel uses already", f"cannot create slvx{VNI}")):

@@ -11,7 +11,7 @@ const LINE_BYTES: usize = 5;
 
 /// Measures the export size of successive sites incrementally.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(in crate::preflight) struct Meter {
+pub struct Meter {
     site: Topology,
     bytes: usize,
     values: usize,
@@ -21,7 +21,7 @@ pub(in crate::preflight) struct Meter {
 
 impl Meter {
     /// Whether the export of `site` is certain to be within the document limits.
-    pub(super) fn has_room(&mut self, site: &Topology) -> bool {
+    pub fn has_room(&mut self, site: &Topology) -> bool {
         let before = std::mem::replace(&mut self.site, site.clone());
         self.count(site, &before, usize::saturating_add);
         self.count(&before, site, usize::saturating_sub);

@@ -97,7 +97,7 @@ proptest! {
                 assert!(about.eq(lint.warnings.about(&object)), "{object}");
             }
             let mut anew = Meter::default();
-            assert_eq!(meter.check(site, site), anew.check(site, site));
+            assert_eq!(meter.has_room(site), anew.has_room(site));
             assert_eq!(meter, anew);
         });
     }

@@ -18,10 +18,10 @@ pub(super) fn is_relative(assignment: &Assignment) -> bool {
 pub(super) fn resolve_relative(
     site: &Topology,
     current: &Object,
-    assignments: Vec<Assignment>,
+    assignments: &[Assignment],
 ) -> Result<Vec<Assignment>, Failure> {
     let mut done: Vec<Assignment> = Vec::new();
-    for assignment in &assignments {
+    for assignment in assignments {
         let Some((items, adds)) = assignment.without_operator() else {
             refuse_swapped_operator(current, assignment)?;
             done.push(assignment.clone());
@@ -32,7 +32,7 @@ pub(super) fn resolve_relative(
         done.push(edit.resolve(site)?);
     }
     if current.reference().kind == Kind::Tunnel && assignments.iter().any(is_relative) {
-        refuse_futile_removal(site, &assign(current, &done)?, &assignments)?;
+        refuse_futile_removal(site, &assign(current, &done)?, assignments)?;
     }
     Ok(done)
 }

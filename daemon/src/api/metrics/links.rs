@@ -108,7 +108,7 @@ impl Sample {
         };
         let tunnel = |peer: &PeerTable| Tunnel {
             peer: peer.name.clone(),
-            is_up: peers::state(&site, &seen, peer) == PeerState::Up,
+            is_up: peers::state(site, &seen, peer) == PeerState::Up,
             path_mtu: peer.mtu,
             bfd_ups: seen.peer(&peer.name).and_then(|view| Some(view.bfd.as_ref()?.ups)),
         };

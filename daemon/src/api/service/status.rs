@@ -106,7 +106,7 @@ fn peers(shared: &Shared, site: &SiteView) -> Option<v1::PeerCount> {
         return None;
     }
     let seen = shared.protocols.get();
-    let is_up = |peer: &&PeerTable| peers::state(&site, &seen, peer) == PeerState::Up;
+    let is_up = |peer: &&PeerTable| peers::state(site, &seen, peer) == PeerState::Up;
     let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
     let smallest = site.tables.fids.iter().filter_map(|fid| fid.tunnel_mtu).min();
     Some(v1::PeerCount {

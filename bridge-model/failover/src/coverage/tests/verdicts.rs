@@ -10,6 +10,7 @@ use bridge_model::replicated::{
 };
 
 use super::*;
+use crate::comparison::Findings;
 use crate::heartbeat::Flags;
 use crate::lease::PeerView;
 use crate::member::Overview;
@@ -303,7 +304,9 @@ fn dead_tunnel_is_the_fault_of_a_fenced_peer_whose_report_is_still_fresh() {
         let (b, view) = (name("b"), &HostView::new(name("a"), Vec::new()));
         let site = PAIR.replace("name: p1,", "name: p1, host: b, interface: vm,");
         let topology = &bridge_model::site::parse("site", &site).unwrap();
-        let known = Reachability { isolated: &[], unreachable: &[&b], has_open_port: true };
+        let findings = &Findings::default();
+        let known =
+            Reachability { isolated: &[], unreachable: &[&b], has_open_port: true, findings };
         Impact::new(Host { topology, view }, &coverage, known)
             .spares(Reason::TunnelDown, Subject::Path(&[&b]))
     };
