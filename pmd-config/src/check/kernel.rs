@@ -89,6 +89,8 @@ pub(super) fn existing(
     };
     if let Some(text) = shared_with_host(context.node, host, interface) {
         findings.warn(&subject, text, "use a dedicated interface for the gateway");
+    } else if matches!(interface.kind, Kind::AfPacket { .. }) {
+        check_exposure(host, name, &subject, findings);
     }
     let Some(detail) = &kernel.detail else {
         findings.ok(subject, summary);
@@ -105,6 +107,23 @@ pub(super) fn existing(
     let down = if detail.is_up { "" } else { "; is down, will be set up" };
     findings.ok(subject, format!("{summary}{down}"));
     true
+}
+
+/// Warns if the kernel listens on an interface that the host does not route through. A packet socket gets only copies.
+fn check_exposure(host: &Host, name: &str, subject: &str, findings: &mut Findings) {
+    let ipv6_off = format!("net/ipv6/conf/{name}/disable_ipv6");
+    let has_ipv6 = host.root.number(format!("/proc/sys/{ipv6_off}")) == Some(0_u8);
+    if !has_ipv6 || host.management.routed.contains(name) {
+        return;
+    }
+    let set = |key: &str, value: u8| format!("{}={value}", advice::quoted(key));
+    let ipv4 = |key: &str, value: u8| set(&format!("net/ipv4/conf/{name}/{key}"), value);
+    let settings = [set(&ipv6_off, 1), ipv4("rp_filter", 1), ipv4("arp_ignore", 8)].join(" ");
+    findings.warn(
+        subject,
+        format!("the kernel listens on {name} too: end hosts there reach this host's services"),
+        format!("sysctl {settings}, and keep that in /etc/sysctl.d"),
+    );
 }
 
 fn suits_xdp(

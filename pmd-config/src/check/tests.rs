@@ -270,6 +270,18 @@ fn af_packet_on_management_interface_warns() {
 }
 
 #[test]
+fn af_packet_on_which_the_kernel_listens_warns() {
+    let mut fake = FakeHost::bare();
+    fake.interface("eth1", "52:54:00:00:00:01");
+    fake.write("proc/sys/net/ipv6/conf/eth1/disable_ipv6", "0\n");
+    let problems = problems(&fake, AF_PACKET);
+    assert!(problems[0].contains("=> sysctl net/ipv6/conf/eth1/disable_ipv6=1 "), "{problems:?}");
+
+    fake.write("proc/sys/net/ipv6/conf/eth1/disable_ipv6", "1\n");
+    assert_ok(&fake, AF_PACKET);
+}
+
+#[test]
 fn af_packet_on_cluster_address_interface_warns() {
     let mut fake = FakeHost::bare();
     fake.interface("eth1", "52:54:00:00:00:01").interface("eth1.5", "52:54:00:00:00:01");
