@@ -11,7 +11,7 @@ fn object(document: &str) -> Object {
 fn set(current: &Object, arguments: &[&str]) -> Result<Object, Failure> {
     let assignments = arguments.iter().map(|text| Assignment::parse(text));
     let assignments = assignments.collect::<Result<Vec<_>, _>>()?;
-    let assignments = resolve_relative(&Topology::default(), current, assignments)?;
+    let assignments = resolve_relative(&Topology::default(), current, &assignments)?;
     let changed = assign(current, &assignments)?;
     let paths = update_mask(&assignments, current, &changed);
     let merged = resource::merge(&current.into(), &(&changed).into(), &paths).unwrap();
@@ -164,9 +164,10 @@ fn removal_is_refused_while_the_other_key_of_the_tunnel_carries_the_bridge() {
         let tunnels = format!("tunnels: [{{name: hv, zone: dc, remote: 192.0.2.9, {keys}}}]");
         let text = format!("bridges: [{{name: web, vni: 7}}]\n{tunnels}");
         let site = site::parse_objects("test", &text).unwrap();
-        let assignments = typed.split(' ').map(|it| Assignment::parse(it).unwrap()).collect();
+        let assignments: Vec<_> =
+            typed.split(' ').map(|it| Assignment::parse(it).unwrap()).collect();
 
-        match (resolve_relative(&site, &object(&tunnels), assignments), advice) {
+        match (resolve_relative(&site, &object(&tunnels), &assignments), advice) {
             (Ok(_), None) => {}
             (Err(failure), Some(advice)) if failure.to_string().contains(advice) => {}
             (outcome, _) => panic!("{keys}, {typed}: {outcome:?}"),
@@ -203,9 +204,9 @@ fn first_removal_from_a_trunk_admits_no_underlay_or_transit_vlan() {
     ] {
         let site = site::parse_objects("test", &LINKED.replace("{name: gw}", gateway)).unwrap();
         let trunk = Object::Trunk(site.trunks.get("t").unwrap().clone());
-        let typed = vec![Assignment::parse("allowed-=20").unwrap()];
+        let typed = [Assignment::parse("allowed-=20").unwrap()];
 
-        let resolved = resolve_relative(&site, &trunk, typed).unwrap();
+        let resolved = resolve_relative(&site, &trunk, &typed).unwrap();
 
         assert_eq!(resolved[0].text(), Some(expected));
     }

@@ -52,7 +52,7 @@ pub(super) fn updates(
                     "{object} does not exist\n  create it with `sluice create {object}`"
                 ),
             })?;
-            let assignments = resolve_relative(site, &current, assignments)?;
+            let assignments = resolve_relative(site, &current, &assignments)?;
             let changed = assign(&current, &assignments)?;
             if updates.get(&object).is_some_and(|(_, earlier)| *earlier != changed) {
                 return Err(Failure::Usage(format!(
