@@ -103,6 +103,10 @@ class Machines:
             self.report.check("the witness has the guide's options", f"--name w1 --listen {witness.address}:7400" in command)
         elif not command.startswith("systemctl "):
             self._check(machine, command, shown)
+        if machine == "old" and "bridge fdb append" in command:
+            # Every table learns the old gateway, and the guest does not ask for the server's MAC again.
+            self._check("server200", "ping -c 1 10.2.0.11", "1 received")
+            self.shell("guest200", "ip neighbour change 10.2.0.1 dev eth0 nud permanent")
 
     def _check(self, machine: str, command: str, shown: str) -> None:
         wanted = [_plain(part) for part in shown.split("...")]
