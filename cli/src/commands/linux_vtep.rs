@@ -2,7 +2,7 @@
 //!
 //! The script is the site as data, `plan.awk`, which compares that with the host, and `apply.sh`, which runs the plan.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::io::Write;
 use std::time::Duration;
@@ -51,7 +51,8 @@ pub(super) async fn run<W: Write>(
             "tunnels/{name} uses GRE, with which Linux cannot flood to several peers\n  give its zone `kind: vxlan`"
         ))
     })?;
-    let text = script(&site, tunnel, device, mtu(client, &site, tunnel).await);
+    let cluster = client.known_cluster("read the cluster").await?.cluster_id;
+    let text = script(&site, &cluster, tunnel, device, mtu(client, &site, tunnel).await);
     let value = serde_json::json!({ "script": text });
     out.report(&Report { value: &value, names: vec![format!("tunnels/{name}")], text })?;
     Ok(Exit::Ok)
@@ -84,9 +85,9 @@ fn zone_hosts<'a>(site: &'a Topology, tunnel: &Tunnel) -> impl Iterator<Item = &
     site.tunnel_zones.get(&tunnel.zone).into_iter().flat_map(|zone| &zone.hosts)
 }
 
-fn script(site: &Topology, tunnel: &Tunnel, device: Device, mtu: u32) -> String {
+fn script(site: &Topology, cluster: &str, tunnel: &Tunnel, device: Device, mtu: u32) -> String {
     let Tunnel { name, remote, .. } = tunnel;
-    let data = data(site, tunnel, device, mtu);
+    let data = data(site, cluster, tunnel, device, mtu);
     // Nothing runs before the last line, so a copy that was cut short does no harm.
     format!(
         "#!/bin/sh\n# Makes the host {remote} the VTEP tunnels/{name}. Attach guests to the bridge brVNI.\n\
@@ -98,15 +99,18 @@ fn script(site: &Topology, tunnel: &Tunnel, device: Device, mtu: u32) -> String 
 }
 
 /// The input of `plan.awk`. VNIs that flood to the same peers share a numbered list.
-fn data(site: &Topology, tunnel: &Tunnel, device: Device, mtu: u32) -> String {
-    // The script deletes only devices of this owner. The address tells apart two sites that use the same names.
+fn data(site: &Topology, cluster: &str, tunnel: &Tunnel, device: Device, mtu: u32) -> String {
     let hosts = zone_hosts(site, tunnel).filter_map(|host| site.hosts.get(host));
-    let first = hosts.filter_map(|host| host.vtep.get(IpFamily::of(&device.local))).min();
-    let owner = format!("sluice tunnels/{} {}", tunnel.name, first.unwrap_or(device.local));
+    let gateways: BTreeSet<_> =
+        hosts.filter_map(|host| host.vtep.get(IpFamily::of(&device.local))).collect();
+    // The devices' alias, by which `is_ours` of the planner tells them from those of another site.
+    let first = gateways.first().unwrap_or(&device.local);
+    let owner = format!("sluice tunnels/{} {first} {cluster}", tunnel.name);
+    let gateways = gateways.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
     let Device { local, udp_port, ttl, has_zero_checksum } = device;
     let checksum = if has_zero_checksum { " udp6zerocsumtx udp6zerocsumrx" } else { "" };
     let mut text = format!(
-        "owner {owner}\noptions local {local} dstport {udp_port} ttl {ttl}{checksum}\nmtu {mtu}\n"
+        "owner {owner}\ngateways {gateways}\noptions local {local} dstport {udp_port} ttl {ttl}{checksum}\nmtu {mtu}\n"
     );
     let mut lists = BTreeMap::new();
     for (bridge, segment) in segments(site, tunnel) {
@@ -142,8 +146,8 @@ tunnels:
     fn lines(site: &str) -> Vec<String> {
         let site = bridge_model::site::parse_objects("test", site).unwrap();
         let tunnel = &site.tunnels["hv-1"];
-        let data = data(&site, tunnel, Device::of(&site, tunnel).unwrap(), 1500);
-        data.lines().skip(3).map(str::to_owned).collect()
+        let data = data(&site, "c1", tunnel, Device::of(&site, tunnel).unwrap(), 1500);
+        data.lines().skip(4).map(str::to_owned).collect()
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import re
 import select
 import socket
 import struct
@@ -20,6 +21,10 @@ _OF_0_5_0 = f"""for vni in 1 99; do
     ip link set vx$vni up
     ip link set br$vni up
 done"""
+# An overlay of the host's own, which resembles them.
+_OVERLAY = f"""ip link add br77 up type bridge
+ip link add vx77 up master br77 type vxlan id 77 local {_HOST} remote 192.0.2.99 dstport 4790 ttl 16
+ip address add 172.20.0.5/24 dev br77 valid_lft 9999 preferred_lft 9999"""
 
 
 def _with_checksum(data: bytes, at: int, pseudo_header: bytes = b"") -> bytes:
@@ -49,15 +54,17 @@ class Hypervisor:
             scene.shell(name, f"ip address add {address}/24 dev up0")
         self.space = scene.spaces["hv-3"]
         scene.shell("hv-4", f"for vni in 1 2 99; do ip link add vx$vni up type vxlan id $vni remote {_HOST} dstport 4789; done")
-        self.shell(f"ip route add default via 192.0.2.254\n{_OF_0_5_0}")
+        self.shell(f"ip route add default via 192.0.2.254\n{_OF_0_5_0}\n{_OVERLAY}")
 
     def shell(self, command: str) -> str:
         return self.scene.lab.execute(self.space, "sh", "-ec", command).stdout
 
-    def run(self, *words: str, tunnel: str = "hv-3"):
-        """Runs a new script with `env WORDS sh`."""
-        script = self.cli("fabric", "linux", tunnel).stdout
-        return self.scene.lab.execute(self.space, "env", *words, "sh", "-x", input=script, check=False)
+    def script(self, tunnel: str = "hv-3") -> str:
+        return self.cli("fabric", "linux", tunnel).stdout
+
+    def run(self, *words: str, script: str = ""):
+        """Runs `script`, or else a new one, with `env WORDS sh`."""
+        return self.scene.lab.execute(self.space, "env", *words, "sh", "-x", input=script or self.script(), check=False)
 
     def links(self) -> dict:
         return {link["ifname"]: link for link in json.loads(self.shell("ip -d -j link show"))}
@@ -89,22 +96,33 @@ class Hypervisor:
         shown = self.shell(f"for one in br{vni} vx{vni}; do ip -6 address show dev $one; ip -6 route show dev $one; done")
         return taken | {word for word in ("inet6", "default via") if word in shown}
 
-    def refuses(self, claim: str, words: str, *variables: str, tunnel: str = "hv-3") -> None:
-        before, done = self.state(), self.run(*variables, tunnel=tunnel)
+    def refuses(self, claim: str, words: str, *variables: str, script: str = "") -> None:
+        before, done = self.state(), self.run(*variables, script=script)
         said = [line for line in done.stderr.splitlines() if line.startswith("sluice: ")]
         self.report.check(f"it refuses {claim}, and changes nothing",
                           done.returncode == 1 and words in str(said) and self.state() == before, said)
 
-    def succeeds(self, claim: str, holds, *variables: str) -> None:
-        done = self.run(*variables)
+    def succeeds(self, claim: str, holds, *variables: str, script: str = "") -> None:
+        done = self.run(*variables, script=script)
         self.report.check(claim, done.returncode == 0 and holds(), done.stderr[-2000:])
 
     def stays_out(self) -> None:
         everything = {"unicast", "broadcast", "multicast", "port", "ARP", "inet6", "default via"}
         self.report.eventually("the devices of 0.5.0 expose their host", lambda: self.exposure(1), equals(everything))
-        before = self.links()["vx1"]["ifindex"]
-        self.succeeds("the script keeps them", lambda: self.links()["vx1"]["ifindex"] == before)
-        for vni, whose in ((1, "their VNI"), (2, "a new VNI"), (99, "a former VNI")):
+        def others() -> str:
+            return self.shell("""for one in br77 vx77 br99 vx99; do
+                ip link show dev $one | grep -o 'group [^ ]*'; ip -4 -br address show dev $one; tc qdisc show dev $one; done""")
+        before, theirs = self.links()["vx1"]["ifindex"], others()
+        self.shell("ip address add 10.1.0.50/24 dev br1 valid_lft 9999 preferred_lft 9999")
+        self.refuses("to take a DHCP lease from the host", "br1 has the lease 10.1.0.50/24")
+        self.shell("ip -4 address flush dev br1")
+        done = self.run()
+        said = [line for line in done.stderr.splitlines() if line.startswith("sluice: ")]
+        self.report.check("the script keeps them, and names the address that it removes", done.returncode == 0
+                          and self.links()["vx1"]["ifindex"] == before and "through it: 2001:db8:" in str(said), said)
+        self.report.check("it leaves the VNIs that the site lacks alone, and names that of 0.5.0",
+                          others() == theirs and "VNI 99 " in str(said) and "VNI 77 " not in str(said), (said, others()))
+        for vni, whose in ((1, "their VNI"), (2, "a new VNI")):
             taken = self.exposure(vni)
             self.report.check(f"the host takes no packet, address or route from {whose}", not taken, taken)
         links = self.links()
@@ -131,16 +149,52 @@ class Hypervisor:
         self.cli("set", "tunnels/hv-3", "vnis+=4")
         self.shell(f"ip link add other type vxlan id 4 local {_HOST} dstport 4789")
         self.refuses("a VNI that another device has", "other already has VNI 4")
-        self.shell("ip link delete other; ip link add br4 type bridge; ip address add 10.4.0.1/24 dev br4")
+        self.shell("ip link delete other")
+        for options in (f"remote {_PEER} dstport 4789 ttl 32", "dstport 4789 ttl 32 tos inherit", "dstport 4790 ttl 5"):
+            self.shell(f"ip link add vx4 type vxlan id 4 local {_HOST} {options}")
+            self.refuses(f"a device with {options}", "vx4 was not made by this script")
+            self.shell("ip link delete vx4")
+        self.shell("ip link add br4 type bridge; ip address add 10.4.0.1/24 dev br4")
         self.refuses("a bridge that it did not make", "ADOPT=4")
         self.refuses("to adopt a bridge that the host uses", "the address 10.4.0.1/24", "ADOPT=4")
         self.shell("ip address flush dev br4")
         self.succeeds("it adopts the bridge when told to", lambda: self.links()["vx4"]["master"] == "br4", "ADOPT=4")
-        self.refuses("the script of another host", "lacks the address 192.0.2.11", tunnel="hv-1")
+        self.refuses("the script of another host", "lacks the address 192.0.2.11", script=self.script("hv-1"))
+        self.knows_its_site()
         self.cli("set", "tunnelZones/dc", "udpPort=8472")
         with inside(self.space), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as other:
             other.bind(("", 8472))
             self.refuses("a UDP port that is taken", "UDP port")
+
+    def knows_its_site(self) -> None:
+        own = self.script()
+        [(gateway, cluster)] = re.findall(r"^owner sluice \S+ (\S+) (\w+)$", own, re.MULTILINE)
+
+        def moved(script: str) -> str:
+            return re.sub(rf"{re.escape(gateway)}\b", "192.0.2.5", script)
+        other = moved(own).replace(cluster, "0" * 32)
+        self.refuses("the VNIs of another site with the same names", "vx2 belongs to another site", script=other)
+        self.succeeds("another site takes them when told to", lambda: "0" * 32 in self.links()["vx2"]["ifalias"],
+                      "ADOPT=1,2,4", script=other)
+        self.run("ADOPT=1,2,4")
+        for change, script in (("a new gateway address", moved(own)), ("a new cluster", own.replace(cluster, "0" * 32))):
+            self.succeeds(f"a former VNI goes after {change}", lambda: "vx4" not in self.links(),
+                          script=re.sub(r"^vni 4 .*\n", "", script, flags=re.MULTILINE))
+            self.run()
+
+    def finishes_or_changes_nothing(self) -> None:
+        self.cli("set", "tunnelZones/dc", "udpPort=4791")
+        box = self.scene.lab.namespace("box")
+        self.shell(f"ip link add hidden type vxlan id 2 dstport 4791; ip link set hidden netns {box}")
+        self.refuses("a VNI that a container has on the new port", "the device of VNI 2:")
+        self.scene.lab.execute(box, "ip", "link", "delete", "hidden")
+        # This awk loses the end of a file without a word, as BusyBox's does on a full disk.
+        lossy = 'awk() { command awk "$@" && if [ -s steps/again ]; then truncate -s -20 steps/again; fi; }\n'
+        self.refuses("a plan that was cut off", "make room", script=lossy + self.script())
+        impatient = 'flock() { command flock -n "$@"; }\n'
+        self.refuses("to run beside another run", "waiting for another run", "flock", "/proc/self/ns/net",
+                     script=impatient + self.script())
+        self.cli("set", "tunnelZones/dc", "udpPort=8472")
 
     def joins_groups(self) -> None:
         bridges = [{"name": f"b{vni}", "vni": vni, "floodGroup": f"239.1.1.{vni}"} for vni in range(4, 26)]
@@ -161,4 +215,5 @@ def check_script(scene) -> None:
     hypervisor.stays_out()
     hypervisor.changes_what_differs()
     hypervisor.takes_nothing_over()
+    hypervisor.finishes_or_changes_nothing()
     hypervisor.joins_groups()

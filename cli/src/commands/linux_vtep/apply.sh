@@ -26,13 +26,60 @@ setting() {
     [ "$now" = "$4" ] || echo "$4" >"$file"
 }
 
+no_room() { refuse "cannot write to $folder: make room there, or set TMPDIR; nothing was changed"; }
+
+# save FILE COMMAND... Unlike ip and some awks, cat notices a full disk.
+save() {
+    file=$1
+    shift
+    text=$("$@")
+    printf %s "$text" | cat >"$file" || no_room
+}
+
+qdiscs() { tc qdisc show 2>/dev/null | awk '$2 ~ /^(clsact|ingress)$/ && $5 ~ /^(br|vx)[0-9]+$/ { print $5 }'; }
+queries() { awk '{ print "filter show dev " $1 " ingress pref 1" }' qdiscs; }
+filters() { batch tc queries || :; }
+
 read_host() {
-    ip -details -oneline link show >links
-    ip -oneline address show >addresses
-    bridge fdb show >entries
-    tc qdisc show 2>/dev/null | awk '$2 ~ /^(clsact|ingress)$/ && $5 ~ /^(br|vx)[0-9]+$/' >qdiscs
-    awk '{ print "filter show dev " $5 " ingress pref 1" }' qdiscs >queries
-    batch tc queries | cat qdiscs - >filters
+    save links ip -details -oneline link show
+    save addresses ip -oneline address show
+    save entries bridge fdb show
+    save qdiscs qdiscs
+    save queries queries
+    save filters filters
+}
+
+# The lock is on the network namespace, whose devices two runs would share.
+lock() {
+    if ! command -v flock >/dev/null; then
+        say "flock is not installed, so nothing keeps two runs apart"
+    elif ! flock -n 9; then
+        say "waiting for another run"
+        flock 9
+    fi
+}
+
+# Leaves the commands in the current directory, a file for each step.
+plan() {
+    { site >wanted && planner >plan.awk && mkdir steps && touch steps/sealed; } || no_room
+    read_host
+    has_ipv6=0
+    [ ! -d /proc/sys/net/ipv6/conf ] || has_ipv6=1
+    size=$(awk -v has_ipv6=$has_ipv6 -f plan.awk wanted links addresses qdiscs filters entries) || refuse "nothing was changed"
+    cd steps
+    [ "$(cat ./* | wc -c)" -eq "$size" ] || no_room
+}
+
+# Deletes the devices in the group TRIAL of the planner.
+end_trial() { ip link delete group 74004791 2>/dev/null || :; }
+
+# Only the kernel knows the VNIs of devices that were moved to another namespace.
+try_devices() {
+    batch ip trial || refuse "cannot open a VXLAN device: run this as root, with the UDP port free; no device was changed"
+    errors=$(batch ip claim 2>&1) && return
+    vni=$(awk -v line="${errors##*claim:}" 'NR == line + 0 { sub(/.* vxlan id /, ""); print $1 }' claim)
+    say "$(echo "$errors" | head -n 1)"
+    refuse "cannot make the device of VNI $vni: look for one that has it in a container or another namespace; no device was changed"
 }
 
 seal() {
@@ -61,17 +108,14 @@ main() (
     for tool in ip bridge awk; do
         command -v "$tool" >/dev/null || refuse "$tool is not installed; nothing was changed"
     done
+    exec 9</proc/self/ns/net
+    lock
     folder=$(mktemp -d)
-    trap 'rm -rf "$folder"' EXIT
+    trap 'end_trial; rm -rf "$folder"' EXIT
     trap 'exit 1' HUP INT TERM
     cd "$folder"
-    site >wanted
-    planner >plan.awk
-    : >sealed
-    read_host
-    has_ipv6=0
-    [ ! -d /proc/sys/net/ipv6/conf ] || has_ipv6=1
-    awk -v has_ipv6=$has_ipv6 -f plan.awk wanted links addresses filters entries || refuse "nothing was changed"
+    end_trial
+    plan
 
     if [ -s groups ]; then
         # All VXLAN devices join their groups on one socket.
@@ -79,12 +123,10 @@ main() (
         raise ipv4/igmp_max_memberships $((count + 1))
         raise core/optmem_max $((count * 128 + 4096))
     fi
-    if ! batch ip trial; then
-        ip link delete dev sluice-trial 2>/dev/null || :
-        refuse "cannot open a VXLAN device: run this as root, with the UDP port free; no device was changed"
-    fi
+    try_devices
 
     batch ip add
+    end_trial
     batch ip replace
     batch ip again
     seal
@@ -92,5 +134,6 @@ main() (
     # An entry may have aged meanwhile.
     batch bridge forget -force 2>/dev/null || :
     batch ip up
+    [ ! -s notes ] || cat notes >&2
     check_firewall
 )

@@ -1,8 +1,11 @@
 # Compares the site with the host. Writes the commands that remove the differences into files, or refuses.
+# Prints the size of those files, because not every awk notices a full disk.
 
 function say(text) { print "sluice: " text | "cat >&2" }
 function refuse(text) { if (++refusals <= 10) say(text) }
-function put(file, command) { print command > file }
+function put(file, command) { print command > ("steps/" file); written += length(command) + 1 }
+# Said once the plan has run.
+function note(text) { put("notes", "sluice: " text) }
 # The word after `key`.
 function value(text, key) {
     if (!match(text, " " key " +[^ ]+")) return ""
@@ -15,11 +18,15 @@ function has_zero_checksum(text) { return text ~ / (udp6zerocsumrx|udp_zero_csum
 function shares_socket(device) {
     return value(details[device], "dstport") == port && (details[device] ~ / (local|group|remote) [^ ]*:/) == is_ipv6
 }
+function suits_socket(device) {
+    return has_zero_checksum(details[device]) == has_zero_checksum(options) && details[device] !~ / (external|gbp) /
+}
 
 BEGIN {
-    # The device groups of the script's devices, and of those that it is about to delete in one call.
+    # The device groups of the script's devices, of those that it is about to delete in one call, and of those on trial.
     MARK = 74004789
     DOOMED = MARK + 1
+    TRIAL = MARK + 2
     FLOOD = "00:00:00:00:00:00"
     # Classic BPF for tc. What a bridge passes up to its host is dropped.
     FILTER["br"] = "1,6 0 0 2"
@@ -31,17 +38,18 @@ BEGIN {
 }
 
 FILENAME == "wanted" {
-    if ($1 == "owner") owner = substr($0, 7)
+    if ($1 == "owner") { owner = substr($0, 7); tunnel = $3; cluster = $5 }
+    if ($1 == "gateways") for (i = 2; i <= NF; i++) { is_gateway[$i]; in_site[$i] }
     if ($1 == "mtu") site_mtu = $2
     if ($1 == "options") {
         options = substr($0, 9)
         local = value($0, "local"); port = value($0, "dstport"); ttl = value($0, "ttl")
         is_ipv6 = local ~ /:/
     }
-    if ($1 == "peers") for (i = 3; i <= NF; i++) { peer[$2, ++peer_count[$2]] = $i; is_peer[$2, $i] }
+    if ($1 == "peers") for (i = 3; i <= NF; i++) { peer[$2, ++peer_count[$2]] = $i; is_peer[$2, $i]; in_site[$i] }
     if ($1 == "vni") {
         vnis[++vni_count] = $2; list[$2] = $4; device_vni["vx" $2] = $2
-        group[$2] = value($0, "group")
+        group[$2] = value($0, "group"); in_site[group[$2]]
     }
 }
 
@@ -64,6 +72,7 @@ FILENAME == "links" && /^[0-9]+: / {
     if (kind[device] == "vxlan") {
         vxlans[++vxlan_count] = device
         id[device] = value(part[3], "id"); is_taken[id[device]]
+        if (shares_socket(device) && suits_socket(device)) is_claimed[id[device]]
         if (value(part[3], "group") != "") groups[value(part[3], "group")]
     }
 }
@@ -72,13 +81,19 @@ FILENAME == "addresses" {
     split($4, words, "/")
     if (words[1] == local) has_local = 1
     # An address without a lifetime was configured, and so was any on a bridge that has a NIC.
-    if ($3 == "inet6" && / scope link / || / dynamic / && !($2 in uplink)) has_acquired[$2]
-    else use[$2] = "the address " $4
+    if ($3 == "inet6" && / scope link /) has_acquired[$2]
+    else if (/ dynamic / && !($2 in uplink)) {
+        has_acquired[$2]; acquired[$2] = acquired[$2] " " $4
+        if ($3 == "inet") lease[$2] = $4
+    } else use[$2] = "the address " $4
 }
 
-FILENAME == "filters" {
-    if ($1 == "qdisc") has_qdisc[$5]
-    else has_filter[value($0, "handle")]
+FILENAME == "qdiscs" { has_qdisc[$1] }
+FILENAME == "filters" { has_filter[value($0, "handle")] }
+
+FILENAME == "entries" && $4 == "dst" && $1 == FLOOD {
+    floods[$3]
+    if ($5 in in_site) floods_to_site[$3]
 }
 
 FILENAME == "entries" && $4 == "dst" && $3 in device_vni {
@@ -93,21 +108,39 @@ FILENAME == "entries" && $4 == "dst" && $3 in device_vni {
     }
 }
 
-# Release 0.5.0 marked nothing. Its VXLAN devices have this address, learn, and unlike most have a TTL.
-function is_earlier(vni,    vx) {
-    vx = "vx" vni
-    return id[vx] == vni && (master[vx] == "br" vni || master[vx] == "") && value(details[vx], "local") == local &&
-        value(details[vx], "ttl") ~ /^[1-9]/ && details[vx] !~ / nolearning /
+# Release 0.5.0 marked nothing. Its VXLAN devices have this address, a TTL and no further option, and flood to this site.
+function is_earlier(vni,    vx, text) {
+    vx = "vx" vni; text = details[vx]
+    if (id[vx] != vni || master[vx] != "br" vni && master[vx] != "" || mark[vx] !~ /^(default|0)$/ || alias[vx] != "") return 0
+    if (value(text, "local") != local || value(text, "ttl") !~ /^[1-9]/ || value(text, "ageing") != "300") return 0
+    if (text ~ / (remote|tos|df|flowlabel|maxaddr|nolearning|proxy|rsc|l[23]miss|external|gbp|gpe|remcsum[rt]x|srcport [1-9][0-9]*) /) return 0
+    if ((value(text, "dev") == "") != (value(text, "group") == "")) return 0
+    return vx in floods ? (vx in floods_to_site) : value(text, "dstport") == port && value(text, "ttl") == ttl
 }
 
-function check_owner(device, wanted, vni, is_known) {
+# The alias is `sluice TUNNEL GATEWAY CLUSTER`. A site is known by its cluster or a gateway, and its tunnel by name or
+# address, so that either may change.
+function is_ours(device,    words) {
+    split(alias[device], words, " ")
+    return is_marked(device) && (words[4] == cluster && cluster != "" || words[3] in is_gateway) &&
+        (words[2] == tunnel || value(details["vx" substr(device, 3)], "local") == local)
+}
+
+function check_owner(device, wanted, vni, is_known,    is_adopted) {
     if (!(device in kind)) return
+    is_adopted = index(adopt, " " vni " ")
     if (kind[device] != wanted) refuse(device " is not a " wanted " device: rename it")
-    else if (is_marked(device)) { if (device in use) say(device " has " use[device] ", which receives nothing") }
-    else if (!is_known && !index(adopt, " " vni " "))
+    else if (is_marked(device)) {
+        # A run that was interrupted leaves devices without an alias.
+        if (alias[device] ~ /^sluice / && !is_ours(device) && !is_adopted)
+            refuse(device " belongs to another site or tunnel (" alias[device] "): use another VNI, or hand it over with ADOPT=" vni)
+        else if (device in use) say(device " has " use[device] ", which receives nothing")
+    } else if (!is_known && !is_adopted)
         refuse(device " was not made by this script: rename or delete it, or hand it over with ADOPT=" vni)
     else if (device in use)
         refuse("the host uses " device ", which has " use[device] ": move that to a veth whose peer is in br" vni)
+    else if (device in lease && !is_adopted)
+        refuse(device " has the lease " lease[device] ": move that to a veth whose peer is in br" vni ", or give it up with ADOPT=" vni)
 }
 
 function fits(vni,    text) {
@@ -134,7 +167,10 @@ function seal(device, vni, is_new,    type, handle) {
     if (!is_new && mark[device] != MARK) put("add", "link set dev " device " group " MARK)
     if (!is_new && value(details[device], "mcast_snooping") + 0) put("add", "link set dev " device " type bridge mcast_snooping 0")
     if (is_new ? has_ipv6 && mtu_of(vni) >= 1280 : makes_address[device]) put("seal", "link set dev " device " addrgenmode none")
-    if (!is_new && device in has_acquired && !(device in use)) put("seal", "address flush dev " device)
+    if (!is_new && device in has_acquired && !(device in use)) {
+        put("seal", "address flush dev " device)
+        if (device in acquired) note("removed from " device ", with the routes through it:" acquired[device])
+    }
     if (is_new || !(device in has_qdisc)) put("filter", "qdisc add dev " device " clsact")
     if (is_new || !(handle in has_filter))
         put("filter", "filter add dev " device " ingress pref 1 handle " handle " bpf da bytecode \"" FILTER[type] "\"")
@@ -152,13 +188,17 @@ function plan_bridge(vni,    br) {
     finish(br, vni, !(br in kind))
 }
 
-function plan_vxlan(vni,    vx, exists, is_new, size, settings, i) {
+function plan_vxlan(vni,    vx, exists, is_new, size, settings, rest, i) {
     vx = "vx" vni; exists = vx in kind; is_new = !exists || !fits(vni)
     size = mtu_of(vni)
     settings = options (group[vni] == "" ? "" : " group " group[vni] " dev " underlay)
     if (is_new) {
         if (exists) doom(vx)
-        put(exists ? "again" : "add", "link add " vx " group " MARK " mtu " size " master br" vni " type vxlan id " vni " " settings)
+        rest = " mtu " size " type vxlan id " vni " " settings
+        # The VNI is claimed before anything is deleted, unless a device that will be deleted has it.
+        if (!(vni in is_claimed)) put("claim", "link add " (exists ? "sluice" vni : vx) " group " TRIAL rest)
+        if (exists || vni in is_claimed) put("again", "link add " vx " group " MARK " master br" vni rest)
+        else put("add", "link set dev " vx " group " MARK " master br" vni)
         if (trial == "" || group[vni] != "") trial = settings
         is_made[vni]; flooded[vni] = ""; flooded_count[vni] = 0
     } else {
@@ -176,18 +216,16 @@ function plan_vxlan(vni,    vx, exists, is_new, size, settings, i) {
 # A VXLAN device that the site does not ask for: that of a former VNI, or someone else's.
 function plan_other(device,    vni, br) {
     vni = id[device]; br = "br" vni
-    if (device == "sluice-trial" && is_marked(device)) put("trial", "link delete dev " device)
-    else if (vni in list) {
+    if (vni in list) {
         if (shares_socket(device)) refuse(device " already has VNI " vni ": delete it, or take the VNI from the tunnel")
     } else if (device != "vx" vni) return
-    else if (is_marked(device) && alias[device] == owner) {
+    else if (is_ours(device)) {
         if (br in guest || br in use) say("VNI " vni " has left the site, and stays while " br " has " (br in guest ? guest[br] : use[br]))
         else { doom(device); if (is_marked(br)) doom(br) }
-    } else if (alias[device] == "" && is_earlier(vni) && master[device] == br && !(br in use)) {
-        # Another site's script may have made these.
-        seal(br, vni, 0); seal(device, vni, 0)
-        say("VNI " vni " is not in this site: delete " device " and " br " if nothing needs them")
-    }
+    } else if (is_marked(device)) {
+        if (!is_named[alias[device]]++) say("VNI " vni " is not in this site, and stays with all others of its owner (" alias[device] ")")
+    } else if (is_earlier(vni) && master[device] == br)
+        say("VNI " vni " is not in this site, and may expose the host: delete " device " and " br " if nothing needs them")
 }
 
 # What was learned behind a former peer would be lost until it ages.
@@ -202,13 +240,12 @@ function plan_surplus(entry,    words, macs, vni, i) {
 function plan_trial(    i, device, is_held, spare) {
     for (i = 1; i <= vxlan_count; i++) {
         device = vxlans[i]
-        if (!is_up[device] || !shares_socket(device)) continue
-        if (has_zero_checksum(details[device]) == has_zero_checksum(options) && details[device] !~ / (external|gbp) /) continue
+        if (!is_up[device] || !shares_socket(device) || suits_socket(device)) continue
         if (device in is_doomed) is_held = 1
         else refuse(device " uses UDP port " port " with other settings: delete it, or give the zone another udpPort")
     }
     for (spare = 16777215; spare in is_taken; spare--) continue
-    put("trial", "link add sluice-trial group " DOOMED " type vxlan id " spare " " trial)
+    put("trial", "link add sluice-trial group " TRIAL " type vxlan id " spare " " trial)
     if (has_ipv6) put("trial", "link set dev sluice-trial addrgenmode none")
     if (!is_held) put("trial", "link set dev sluice-trial up")
     put("trial", "link delete dev sluice-trial")
@@ -235,9 +272,11 @@ END {
     }
     if (!has_local) {
         text = "this host lacks the address " local ": add it, or run the script of this host's tunnel"
-        if (deletions) refuse(text); else say(text)
+        say(text)
+        if (deletions) is_misplaced = 1
     }
     if (refusals > 10) say("and " refusals - 10 " more")
     close("cat >&2")
-    exit (refusals > 0)
+    print written + 0
+    exit (refusals > 0 || is_misplaced)
 }
