@@ -10,3 +10,4 @@ notes:
 - trunk1 waits for interface eth9
 leader: ""
 silentHosts: []
+actingScope: []

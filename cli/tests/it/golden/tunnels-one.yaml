@@ -45,5 +45,13 @@ peers:
     received: 40.0
     sent: 32.5
     dropped: 0.0
+  reach:
+    host: gw-a
+    state: not-reached
+    evidence: bfd-down
+  gateways:
+  - host: gw-b
+    state: reached
+    evidence: ""
 revision: "57"
 nextPageToken: ""

@@ -49,6 +49,14 @@ peers:
     received: 40.0
     sent: 32.5
     dropped: 0.0
+  reach:
+    host: gw-a
+    state: reached
+    evidence: bfd
+  gateways:
+  - host: gw-b
+    state: reached
+    evidence: ""
 - name: hosts/cn-2
   port: "@cn-2"
   role: ROLE_HOST
@@ -95,6 +103,14 @@ peers:
     received: 40.0
     sent: 32.5
     dropped: 0.0
+  reach:
+    host: gw-a
+    state: not-reached
+    evidence: bfd-down
+  gateways:
+  - host: gw-b
+    state: reached
+    evidence: ""
 - name: tunnels/far
   port: "@far"
   role: ROLE_FOREIGN
@@ -137,6 +153,14 @@ peers:
     received: 40.0
     sent: 32.5
     dropped: 0.0
+  reach:
+    host: gw-a
+    state: unknown
+    evidence: untested
+  gateways:
+  - host: gw-b
+    state: reached
+    evidence: ""
 - name: tunnels/gone
   port: "@gone"
   role: ROLE_FOREIGN
@@ -152,5 +176,13 @@ peers:
   - web
   droppedPackets: "2"
   macEntries: "17"
+  reach:
+    host: gw-a
+    state: not-reached
+    evidence: no-route
+  gateways:
+  - host: gw-b
+    state: reached
+    evidence: ""
 revision: "57"
 nextPageToken: ""
