@@ -9,6 +9,10 @@ use crate::topology::{
 };
 use crate::types::{Name, Vni};
 
+/// Beyond this many pairs of a bridge and a tunnel, [`outdated`] compares only the bridges that a host serves. The
+/// limits of a host bound those, and nothing bounds the others.
+const MOST_PAIRS: usize = 1 << 20;
+
 /// The settings that all VNIs of a VTEP share.
 #[derive(Clone, Copy, Debug, Hash)]
 pub struct Device {
@@ -60,7 +64,13 @@ pub fn outdated<'a>(before: &Topology, after: &'a Topology) -> Vec<&'a Name> {
     if after.tunnels.is_empty() {
         return Vec::new();
     }
-    let bridges = bridges_to_compare(before, after);
+    let mut bridges = bridges_to_compare(before, after);
+    if bridges.len().saturating_mul(before.tunnels.len().max(after.tunnels.len())) > MOST_PAIRS {
+        let sites = [before, after].map(|site| (site, site.index()));
+        bridges.retain(|name| {
+            sites.iter().any(|(site, index)| !hosts_of(site, index, name).is_empty())
+        });
+    }
     let (old, new) = (digests(before, &bridges), digests(after, &bridges));
     let tunnels = after.tunnels.values().filter(|tunnel| static_device(after, tunnel).is_some());
     tunnels.map(|tunnel| &tunnel.name).filter(|name| old.get(name) != new.get(name)).collect()
@@ -138,10 +148,17 @@ impl<'a> Role<'a> {
     }
 }
 
+/// The hosts that have a port in a bridge, or a trunk for one of its VLANs.
+fn hosts_of(site: &Topology, index: &Index, bridge: &Name) -> BTreeSet<Name> {
+    let gateways = index.links_of_bridge(bridge).map(|link| &link.gateway_bridge);
+    let trunks = gateways.flat_map(|it| index.trunks_of_gateway(it));
+    let links = trunks.filter_map(|it| site.trunks.get(it)).flat_map(|it| site.links_of_trunk(it));
+    links.map(|link| &link.host).chain(index.port_hosts(bridge)).cloned().collect()
+}
+
 /// Who is in a bridge that has a VNI.
 struct Members<'a> {
     vni: Vni,
-    /// The hosts that have a port in it, or a trunk for one of its VLANs.
     hosts: BTreeSet<Name>,
     tunnels: Vec<&'a Tunnel>,
 }
@@ -149,13 +166,8 @@ struct Members<'a> {
 impl<'a> Members<'a> {
     fn of(site: &'a Topology, index: &Index, bridge: &Bridge) -> Option<Self> {
         let vni = bridge.vni?;
-        let gateways = index.links_of_bridge(&bridge.name).map(|link| &link.gateway_bridge);
-        let trunks = gateways.flat_map(|it| index.trunks_of_gateway(it));
-        let links =
-            trunks.filter_map(|it| site.trunks.get(it)).flat_map(|it| site.links_of_trunk(it));
-        let hosts = links.map(|link| &link.host).chain(index.port_hosts(&bridge.name));
         let tunnels = index.tunnels_of_bridge(&bridge.name).filter_map(|it| site.tunnels.get(it));
-        Some(Self { vni, hosts: hosts.cloned().collect(), tunnels: tunnels.collect() })
+        Some(Self { vni, hosts: hosts_of(site, index, &bridge.name), tunnels: tunnels.collect() })
     }
 
     fn segment(&self, site: &Topology, role: Role<'_>) -> Segment {
@@ -221,6 +233,25 @@ tunnels:
         ] {
             check(SITE, change, expected);
         }
+    }
+
+    #[test]
+    fn vast_site_compares_only_the_bridges_that_a_host_serves() {
+        let list = |count, object: fn(usize) -> String| (0..count).map(object).collect::<String>();
+        let idle = list(1100, |n| format!("{{name: b{n}, vni: {}}}, ", 10_000 + n));
+        let far = list(1000, |n| {
+            format!(
+                "- {{name: f{n}, zone: dc, remote: 10.0.{}.{}, vnis: 1}}\n",
+                n / 200,
+                1 + n % 200
+            )
+        });
+        let site = format!("{SITE}{far}");
+        let bridges = format!("bridges: [{idle}]\naccessPorts");
+
+        check(SITE, ("accessPorts", &bridges), "hv-1");
+        check(&site, ("accessPorts", &bridges), "");
+        check(&site.replace("accessPorts", &bridges), ("192.0.2.13", "192.0.2.14"), "hv-1 hv-3");
     }
 
     #[test]

@@ -17,7 +17,7 @@ use crate::topology::{Topology, TopologyError};
 pub enum Way {
     /// Any request or reload that none of the other ways describes.
     Change,
-    /// A change with force, by an unlimited credential, of a site that has no trunk.
+    /// A change with force, by an unlimited credential, of a site with no trunk, access port or unconfirmed change.
     Recovery,
     /// An undo or rollback whose result is a site that the history has.
     Return,

@@ -102,25 +102,38 @@ impl Import<'_> {
         Ok(())
     }
 
-    /// Refuses to take from a bridge the VNI by which VTEPs reach it, as a broken lookup in a spreadsheet would.
+    /// Refuses to take from a bridge or a VLAN the VNI by which VTEPs reach it, as a broken lookup in a spreadsheet would.
     pub(super) fn check_renumbering(&self, merged: &Merged) -> Result<(), Failure> {
         let (site, index) = (self.site, self.site.index());
         let has_controller =
             site.tunnel_zones.values().any(|zone| zone.control_plane != ControlPlane::None);
+        let vni_after = |name: &Name| match merged
+            .objects
+            .get(&ObjectRef::new(Kind::Bridge, name))
+            .map(Object::bare)
+        {
+            Some(Object::Bridge(bridge)) => bridge.vni,
+            _ => site.bridges.get(name)?.vni,
+        };
         let cut_off = merged.objects.values().filter_map(|object| {
-            let Object::Bridge(bridge) = object.bare() else { return None };
-            let name = &bridge.name;
-            let old = site.bridges.get(name)?.vni.filter(|old| Some(*old) != bridge.vni)?;
+            let (name, vni) = match object.bare() {
+                Object::Bridge(bridge) => (&bridge.name, bridge.vni),
+                Object::VlanLink(link) => {
+                    (&site.vlan_links.get(&link.key)?.bridge, vni_after(&link.bridge))
+                }
+                _ => return None,
+            };
+            let old = site.bridges.get(name)?.vni.filter(|old| Some(*old) != vni)?;
             // The site's own hosts follow a new VNI together, but they need one.
             let spans_hosts =
                 || index.port_hosts(name).any(|it| index.zones_of_host(it).count() > 0);
             let is_used = has_controller
                 || index.tunnels_of_bridge(name).next().is_some()
-                || bridge.vni.is_none() && spans_hosts();
-            let new = bridge.vni.map_or_else(|| "none".to_owned(), |vni| vni.to_string());
+                || vni.is_none() && spans_hosts();
+            let new = vni.map_or_else(|| "none".to_owned(), |vni| vni.to_string());
             is_used.then(|| format!("{name} ({old} -> {new})"))
         });
-        let cut_off: Vec<_> = cut_off.collect();
+        let cut_off: BTreeSet<_> = cut_off.collect();
         if cut_off.is_empty() || self.may_renumber {
             return Ok(());
         }

@@ -202,6 +202,8 @@ fn vni_that_vteps_use_changes_only_with_renumber() {
 
         let tables = [("vid,vni\n9,\n", ""), ("vid,vni\n9,8\n", ""), ("vid\n9\n", "vni={vid+10}")];
         assert_eq!(tables.map(is_refused), refused, "{zone} {objects}");
+        let moved = ["vid,bridge\n9,other\n", "vid,vni,bridge\n9,8,other\n"];
+        assert_eq!(moved.map(|table| is_refused((table, ""))), refused[..2], "{zone} {objects}");
         assert_eq!(imported(&before, "vid,vni\n9,7\n", "", None).unwrap(), before);
         let meant = merged(&Import { may_renumber: true, ..plain(&before) }, "vid,vni\n9,8\n");
         assert_eq!(exported(&meant.unwrap()), "vid,name,vni,description\n9,web,8,\n");

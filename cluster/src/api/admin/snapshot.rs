@@ -18,7 +18,7 @@ use tonic::{Status, Streaming};
 
 use super::super::config::{
     Back, Candidate, Gatekeeper, Intent, Reach, SizeBudget, caught_up_state, confirm_timeout,
-    notes_of_other_hosts, predict_traffic,
+    notes_of_other_hosts, predict_traffic, vtep_script_note,
 };
 use super::super::{Backend, LocalHost, wire};
 use crate::intake::{DECODED_STATE_BYTES, decoded_size};
@@ -131,7 +131,8 @@ pub(super) async fn restore(
     let admitted = Gatekeeper::default().admit(host, candidate).await?;
     host.check_restored(Arc::clone(&site)).await?;
     let note = if *state.topology == *site { None } else { host.site_file_note(None).await };
-    let mut notes: Vec<String> = note.into_iter().collect();
+    let scripts = vtep_script_note(&state.topology, &site).await?;
+    let mut notes: Vec<String> = scripts.into_iter().chain(note).collect();
     if validate_only {
         let change = (&*state, &*site, record.objects.as_slice());
         notes.extend(notes_of_other_hosts(backend, change, Reach::Affected, &[]).await);

@@ -232,7 +232,7 @@ impl Changer {
         let change = (&*state, &*site, objects.as_slice());
         let others = notes_of_other_hosts(&*self.backend, change, reach, &notes).await;
         notes.extend(others);
-        notes.splice(..0, super::vtep_scripts::note(&state.topology, &site).await?);
+        notes.splice(..0, super::vtep_script_note(&state.topology, &site).await?);
         let rest = Outcome { revision: state.revision, differences, notes, ..Outcome::default() };
         if options.validate_only {
             let traffic = Some(predict_traffic(&*self.backend, &*self.host, &state, &site).await?);

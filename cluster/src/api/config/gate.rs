@@ -89,7 +89,10 @@ impl Candidate {
     }
 
     fn may_recover(&self) -> bool {
-        let is_bare = self.state.topology.trunks.is_empty();
+        let Replicated { topology, pending_confirm, .. } = &*self.state;
+        let is_bare = topology.trunks.is_empty()
+            && topology.access_ports.is_empty()
+            && pending_confirm.is_none();
         self.intent == Intent::Edit && !self.author.scope.is_limited() && is_bare
     }
 

@@ -47,6 +47,7 @@ pub(super) use self::rollback::Back;
 pub(super) use self::size_limit::SizeBudget;
 pub(super) use self::traffic::predict_traffic;
 use self::unseen_keys::KeptKeys;
+pub(super) use self::vtep_scripts::vtep_script_note;
 pub use self::watch::StreamPermit;
 use super::caller::{AccessControl, acting_as};
 use super::survey::Surveyor;

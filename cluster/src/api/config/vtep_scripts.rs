@@ -12,7 +12,7 @@ use super::in_background;
 /// How many VTEPs the note names.
 const NAMED: usize = 8;
 
-pub(super) async fn note(
+pub(in crate::api) async fn vtep_script_note(
     before: &Arc<Topology>,
     after: &Arc<Topology>,
 ) -> Result<Option<String>, Failure> {

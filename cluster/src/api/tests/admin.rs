@@ -128,6 +128,27 @@ async fn status_without_a_majority_does_not_suggest_removing_a_member() {
 }
 
 #[tokio::test]
+async fn a_restore_names_the_vteps_that_need_a_new_script() {
+    let (served, site) = (
+        serve().await,
+        "
+hosts: [{name: gw-a, vtep: 192.0.2.1}]
+tunnelZones: [{name: dc, kind: vxlan, hosts: [gw-a]}]
+tunnels: [{name: hv, zone: dc, remote: 192.0.2.11, vnis: all}]
+bridges: [{name: web, vni: 7}]",
+    );
+    let mut cluster = served.cluster.clone();
+    served.apply(document(site)).await.unwrap();
+    let stream = cluster.snapshot(v1::SnapshotRequest {}).await.unwrap().into_inner();
+    let pieces: Vec<_> = stream.map(Result::unwrap).collect().await;
+    served.apply(document(&site.replace("vni: 7", "vni: 8"))).await.unwrap();
+
+    let notes = cluster.restore(tokio_stream::iter(pieces)).await.unwrap().into_inner().notes;
+
+    assert!(notes[0].starts_with("the VTEP hv needs a new script"), "{notes:?}");
+}
+
+#[tokio::test]
 async fn a_snapshot_restores_the_site_and_a_damaged_one_is_refused() {
     let served = serve().await;
     let mut cluster = served.cluster.clone();

@@ -275,6 +275,22 @@ async fn change_beside_an_unconfirmed_one_is_checked_against_its_revert() {
 }
 
 #[tokio::test]
+async fn force_spares_the_tags_only_on_a_bare_site() {
+    let forced = |text: &str| v1::ApplyRequest { force: true, ..document(text) };
+    let bare = objects(&format!("{BASE}{PIPE}"));
+
+    let served = serve().await;
+    store(&served, &bare.merge(&objects(EXPOSED), Prune::Keep));
+    let refused = served.apply(forced(TRUNK)).await.unwrap_err();
+    assert!(refused.message.contains("tagged frames"), "{}", refused.message);
+
+    store(&served, &bare.merge(&objects(TRUNK), Prune::Keep));
+    store_unconfirmed(&served, &bare);
+    let by_tool = v1::ApplyRequest { owner: "tool".into(), ..forced(EXPOSED) };
+    assert_eq!(served.apply(by_tool).await.unwrap_err().reason, ErrorReason::TrialPending);
+}
+
+#[tokio::test]
 async fn site_cannot_be_changed_past_the_gate() {
     let served = serve().await;
     let action = Action::Restore(Box::new(objects(PIPE)));
