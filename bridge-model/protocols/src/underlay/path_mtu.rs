@@ -179,11 +179,14 @@ impl PathMtu {
         }
     }
 
-    /// Handles a router's report that it has no way to the peer, which counts if it quotes one of the last pings.
-    pub(super) fn record_unreachable(&mut self, now: Duration, id: u32) {
-        if self.recent.contains(&id) {
-            self.unreachable = Some(now);
-        }
+    /// Whether `id` identifies one of the last pings, and none of them was answered.
+    pub(super) fn is_recent(&self, id: u32) -> bool {
+        self.recent.contains(&id)
+    }
+
+    /// Records a router's report that it has no way to the peer.
+    pub(super) const fn record_unreachable(&mut self, now: Duration) {
+        self.unreachable = Some(now);
     }
 
     pub(super) const fn state(&self) -> PathMtuState {

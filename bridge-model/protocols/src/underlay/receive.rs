@@ -221,7 +221,7 @@ impl Machine {
         self.report_mtu(index);
     }
 
-    /// Handles a report that one of our pings could not be delivered. Only a router's lack of a route or neighbour counts
+    /// Handles a report that one of our packets could not be delivered. Only a router's lack of a route or neighbour counts
     /// (RFC 792, RFC 4443 section 3.1): a filter that rejects pings may pass tunnel packets.
     fn unreachable(&mut self, now: Duration, packet: &Packet<'_>, code: u8) {
         let lacks_way =
@@ -232,8 +232,18 @@ impl Machine {
         };
         let Some(&index) = self.by_address.get(&quote.destination) else { return };
         let Some(peer) = self.peers.get_mut(index) else { return };
-        let Some(Quoted::Ping(id)) = quote.of(peer) else { return };
-        peer.paths.iter_mut().for_each(|path| path.mtu.record_unreachable(now, id));
+        let Some(quoted) = quote.of(peer) else { return };
+        let answers_pings = !peer.paths.iter().all(|path| path.mtu.is_silent());
+        for path in &mut peer.paths {
+            // Routers limit their errors, and tunnel packets can use up all of them.
+            let counts = match quoted {
+                Quoted::Ping(id) => path.mtu.is_recent(id),
+                Quoted::Traffic => !answers_pings,
+            };
+            if counts {
+                path.mtu.record_unreachable(now);
+            }
+        }
     }
 
     /// Handles a router's report that one of our packets was too big (RFC 1191, RFC 8201).

@@ -320,7 +320,7 @@ fn send_too_big(world: &mut World, table: &UnderlayTable, packet: &[u8], mtu: u1
 }
 
 /// Builds a VXLAN packet of `len` bytes from host 0 to its peer.
-fn traffic(table: &UnderlayTable, port: u16, len: usize) -> Vec<u8> {
+pub(super) fn traffic(table: &UnderlayTable, port: u16, len: usize) -> Vec<u8> {
     let ends = (table.peers[0].local, table.peers[0].remote);
     let datagram = Datagram::build(ends, (50_000, port), &vec![0; len - 28], true).unwrap();
     Header::new(ends.0, ends.1, 17, 64).packet(&datagram).unwrap()

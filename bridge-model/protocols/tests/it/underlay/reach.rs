@@ -1,11 +1,12 @@
 //! What shows whether peers are reached: the replies of any next hop, and the fate of pings. For IPv4 and IPv6.
 
-use bridge_model::compile::PeerTable;
+use bridge_model::compile::{PeerTable, UnderlayTable};
 use bridge_model::reach::Echo;
 use wire::ip::{Header, PROTOCOL_ICMP, PROTOCOL_ICMPV6};
 use wire::neighbor::icmpv6_checksum;
 use wire::{checksum, ethernet};
 
+use super::path_mtu::traffic;
 use super::world::{MS, S, World, link, peer, routed, router_mac, table, watched};
 
 const FAMILIES: [(&str, &str); 2] = [("192.0.2.", "/24"), ("2001:db8::", "/64")];
@@ -85,12 +86,16 @@ fn result_is_unknown_while_only_bfd_passes_or_the_test_is_off() {
 }
 
 /// Lets the router of a [`routed`] world return host 0's last ping with this code.
-fn return_ping(world: &mut World, table: &bridge_model::compile::UnderlayTable, code: u8) {
-    let (router, us) = (table.peers[0].paths[0].next_hop, table.peers[0].local);
+fn return_ping(world: &mut World, table: &UnderlayTable, code: u8) {
     let pings = world.hosts[0].sent.iter().map(|(_, _, frame)| frame);
-    let ping = pings.rev().find(|frame| frame.len() > 1000).unwrap();
+    let ping = pings.rev().find(|frame| frame.len() > 1000).unwrap().clone();
+    return_packet(world, table, code, &ping[14..]);
+}
+
+fn return_packet(world: &mut World, table: &UnderlayTable, code: u8, packet: &[u8]) {
+    let (router, us) = (table.peers[0].paths[0].next_hop, table.peers[0].local);
     let mut message =
-        [&[if us.is_ipv4() { 3 } else { 1 }, code, 0, 0, 0, 0, 0, 0], &ping[14..114]].concat();
+        [&[if us.is_ipv4() { 3 } else { 1 }, code, 0, 0, 0, 0, 0, 0], &packet[..100]].concat();
     let (sum, protocol) = if us.is_ipv4() {
         (checksum::internet(&message), PROTOCOL_ICMP)
     } else {
@@ -98,7 +103,7 @@ fn return_ping(world: &mut World, table: &bridge_model::compile::UnderlayTable, 
     };
     message[2..4].copy_from_slice(&sum.to_be_bytes());
     let packet = Header::new(router, us, protocol, 64).packet(&message).unwrap();
-    let ether_type = u16::from_be_bytes([ping[12], ping[13]]);
+    let ether_type = if us.is_ipv4() { 0x0800 } else { 0x86dd };
     world.inject(
         0,
         0,
@@ -125,6 +130,22 @@ fn router_without_a_way_to_a_peer_counts_and_a_filter_does_not() {
         return_ping(&mut world, &table, no_neighbor);
         world.routers[0].end_hosts = end_hosts;
         world.until(lag, |world| world.view(0).echo == Echo::Answered);
+    }
+}
+
+#[test]
+fn returned_tunnel_packet_counts_only_while_pings_get_no_answer() {
+    for (family, no_neighbor) in [(4, 1), (6, 3)] {
+        let (mut world, [table, _]) = routed(family, None, 1500);
+        let packet = traffic(&table, 4789, 1500);
+        world.run(5 * S);
+        return_packet(&mut world, &table, no_neighbor, &packet);
+        assert_eq!(world.view(0).echo, Echo::Answered);
+
+        world.routers[0].end_hosts.clear();
+        world.until(world.view(0).lag, |world| world.view(0).echo == Echo::None);
+        return_packet(&mut world, &table, no_neighbor, &packet);
+        assert_eq!(world.view(0).echo, Echo::Unreachable);
     }
 }
 
