@@ -95,8 +95,11 @@ pub struct Comparison {
     /// The VLANs for which a sibling's controller has long named more VTEPs.
     outnumbered: Vids,
     outnumbered_onsets: Onsets,
-    /// The VLANs that were cut off while this host forwarded them. They stay withdrawn for `hold_down` after that ends.
+    /// The VLANs that were cut off while this host forwarded them. They stay withdrawn until it has had a peer for
+    /// `hold_down`.
     withdrawn: Vids,
+    /// The last [`Moves::offered`].
+    offered: BTreeMap<Name, Vids>,
     recoveries: Onsets,
     hold_down: Duration,
     back_off: BackOff,
@@ -132,7 +135,7 @@ impl Comparison {
 
         let served = self.by_segment(|_, segment| sample.served(&segment.far));
         let findings = self.findings(&sample, &served);
-        let moves = self.moves(now, timing, &sample, (&served, &findings.cut_off));
+        let moves = self.moves(now, timing, &sample, (&served, &findings));
         let report = (!self.segments.is_empty()).then(|| {
             let mut behind = findings.gone.clone();
             vids::keep(&mut behind, &self.of_siblings(sample.reports, |_, _, _, served| served));
@@ -236,7 +239,7 @@ impl Comparison {
         now: Duration,
         timing: Timing,
         sample: &Sample<'_>,
-        (served, cut_off): (&Vids, &Vids),
+        (served, Findings { cut_off, gone, .. }): (&Vids, &Findings),
     ) -> Moves {
         let served_by = |host: &Name| {
             self.by_segment(|name, segment| {
@@ -256,30 +259,42 @@ impl Comparison {
         let successors: BTreeSet<Name> = better.map(|(host, _)| host.clone()).collect();
 
         let mut leaving = if successors.is_empty() { cut_off.clone() } else { Vids::new() };
-        self.hold_down(now, timing, &leaving, sample.forwarded);
+        self.hold_down(now, timing, (&leaving, gone), sample.forwarded);
         vids::add(&mut leaving, &self.withdrawn);
+        // A VLAN that no gateway serves stays where it is.
+        let stranded = siblings.iter().fold(gone.clone(), |left, (_, it)| vids::without(&left, it));
         let offers = siblings.into_iter().map(|(host, mut theirs)| {
+            let mut kept = self.offered.get(&host).cloned().unwrap_or_default();
+            vids::keep(&mut kept, &stranded);
+            vids::add(&mut theirs, &kept);
             vids::keep(&mut theirs, &leaving);
             (host, theirs)
         });
+        self.offered = offers.filter(|(_, vids)| !vids.is_empty()).collect();
         let withdrawals =
             sample.reports.iter().map(|(host, it)| (host.clone(), it.withdrawn.clone()));
         Moves {
             successors,
-            offered: offers.filter(|(_, vids)| !vids.is_empty()).collect(),
+            offered: self.offered.clone(),
             withdrawn: withdrawals.filter(|(_, vids)| !vids.is_empty()).collect(),
         }
     }
 
     /// Damps the return of VLANs that have moved alone: unlike a whole gateway's, they come back.
-    fn hold_down(&mut self, now: Duration, timing: Timing, leaving: &Vids, forwarded: &Vids) {
+    fn hold_down(
+        &mut self,
+        now: Duration,
+        timing: Timing,
+        (leaving, gone): (&Vids, &Vids),
+        forwarded: &Vids,
+    ) {
         let mut new = vids::without(leaving, &self.withdrawn);
         vids::keep(&mut new, forwarded);
         if !new.is_empty() {
             self.hold_down = self.back_off.begin(now, &timing).time();
             vids::add(&mut self.withdrawn, &new);
         }
-        let repaired = vids::without(&self.withdrawn, leaving);
+        let repaired = vids::without(&vids::without(&self.withdrawn, leaving), gone);
         let returning = self.recoveries.lasting(now, self.hold_down, repaired);
         self.withdrawn = vids::without(&self.withdrawn, &returning);
     }

@@ -277,6 +277,25 @@ fn vlan_returns_after_a_hold_down_that_doubles() {
 }
 
 #[test]
+fn vlan_returns_only_to_a_gateway_that_reaches_its_vtep() {
+    let mut pair = Pair::new(SITE);
+    pair.a.set(&["hv1"], Sign::Silent);
+    assert_eq!(pair.withdrawn(HOLD + LAG + SOON), vlans(&[10]));
+    let mut stays = |a, b, time: Duration| {
+        pair.a.set(&["hv1"], a);
+        pair.b.set(&["hv1"], b);
+        for _ in 0..time.as_millis() / STEP.as_millis() {
+            assert_eq!(pair.withdrawn(STEP), vlans(&[10]));
+        }
+    };
+    // The VTEP reboots, and then the path to it works for a moment.
+    stays(Sign::Silent, Sign::Silent, LAG * 3);
+    stays(Sign::Silent, Sign::Neighbor, LAG * 2);
+    stays(Sign::Neighbor, Sign::Neighbor, SOON);
+    stays(Sign::Silent, Sign::Neighbor, LAG * 2);
+}
+
+#[test]
 fn backup_needs_no_hold_down() {
     let mut pair = Pair::new(SITE);
     pair.a.forwarded.clear();
