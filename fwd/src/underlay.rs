@@ -172,16 +172,24 @@ impl UnderlayRegistry {
 
     /// Returns the state of a peer, by the name of its host or tunnel. A new peer is up.
     pub fn peer(&self, name: &Name) -> Arc<AtomicPeer> {
-        let new = || {
-            Arc::new(AtomicPeer {
-                is_up: true.into(),
-                down_peers: Arc::clone(&self.down_peers),
-                is_multihomed: false.into(),
-                serves_mlags: false.into(),
-                identification: 0.into(),
-            })
-        };
-        Arc::clone(self.peers.lock().entry(name.clone()).or_insert_with(new))
+        Arc::clone(self.peers.lock().entry(name.clone()).or_insert_with(|| self.new_peer()))
+    }
+
+    /// Returns a state for a tunnel with `admin: down`. It has no name, so BFD cannot bring it up.
+    pub(crate) fn admin_down_peer(&self) -> Arc<AtomicPeer> {
+        let state = self.new_peer();
+        state.set_up(false);
+        state
+    }
+
+    fn new_peer(&self) -> Arc<AtomicPeer> {
+        Arc::new(AtomicPeer {
+            is_up: true.into(),
+            down_peers: Arc::clone(&self.down_peers),
+            is_multihomed: false.into(),
+            serves_mlags: false.into(),
+            identification: 0.into(),
+        })
     }
 
     /// Whether no peer is down, so that a burst need not read the state of each frame's peer.

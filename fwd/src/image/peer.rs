@@ -174,7 +174,11 @@ impl PeerImage {
             .collect::<Option<_>>()?;
         Some(Self {
             paths,
-            state: registry.peer(&peer.name),
+            state: if peer.is_admin_down {
+                registry.admin_down_peer()
+            } else {
+                registry.peer(&peer.name)
+            },
             slot,
             max_frame: peer.max_frame(),
             is_host: peer.is_host,

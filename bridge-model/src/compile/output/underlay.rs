@@ -59,6 +59,7 @@ pub struct UnderlayLinkTable {
 
 /// The far end of a tunnel: a host or an external VTEP.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct PeerTable {
     /// The name of the host or tunnel object.
     pub name: Name,
@@ -66,6 +67,8 @@ pub struct PeerTable {
     pub is_host: bool,
     /// Whether the peer is a host that shares this host's anycast address.
     pub is_sibling: bool,
+    /// Whether the peer is a tunnel with `admin: down`.
+    pub is_admin_down: bool,
     /// The hosts that an external VTEP sends to.
     pub sends_to: SendsTo,
     /// The port that counts the peer's frames, named by [`Name::of_peer`].

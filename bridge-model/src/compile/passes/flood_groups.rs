@@ -70,6 +70,7 @@ fn group_of(
     let table = underlay.links.get(link.index())?;
     let group = PeerTable {
         name: Name::of_group(address),
+        is_admin_down: false,
         port: table.port,
         remote: address,
         paths: vec![PathTable { link, next_hop: address }],

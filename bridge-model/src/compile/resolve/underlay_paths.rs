@@ -201,6 +201,7 @@ impl<'a> Underlay<'a> {
             name: name.clone(),
             is_host: tunnel.is_none(),
             is_sibling: false,
+            is_admin_down: tunnel.is_some_and(|tunnel| !tunnel.admin.is_up()),
             sends_to,
             port: PortId::default(),
             local,

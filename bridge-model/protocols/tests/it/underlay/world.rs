@@ -63,6 +63,7 @@ pub(crate) fn peer(text: &str, local: &str, remote: &str, via: &[(u16, &str)]) -
         name: name(text),
         is_host: true,
         is_sibling: false,
+        is_admin_down: false,
         sends_to: bridge_model::topology::SendsTo::One,
         port: PortId(0),
         local: ip(local),

@@ -52,6 +52,7 @@ fn peer(
         name,
         is_host,
         is_sibling: false,
+        is_admin_down: false,
         sends_to: bridge_model::topology::SendsTo::One,
         port,
         local,
