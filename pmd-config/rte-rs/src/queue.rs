@@ -49,7 +49,7 @@ enum Transmit {
     Vhost(vhost::Sender),
     Packet(packet::Sender),
     Xdp(Box<packet::xdp::Sender>),
-    Tap(Arc<RunningDevice>),
+    Tap(Arc<RunningDevice>, u16),
 }
 
 /// Exclusive handle to one queue of an ethdev.
@@ -290,7 +290,7 @@ impl TxQueue {
         express: Option<u16>,
     ) -> Self {
         if running.tap().is_some() {
-            return Self(Transmit::Tap(Arc::clone(running)));
+            return Self(Transmit::Tap(Arc::clone(running), index));
         }
         let express =
             express.map(|index| Box::new(Self(Transmit::Ethdev(RawQueue::new(running, index)))));
@@ -319,7 +319,8 @@ impl TxQueue {
             Transmit::Ethdev(queue) => queue.index,
             Transmit::Memif(queue) => queue.index,
             Transmit::Xdp(sender) => sender.index,
-            Transmit::Vhost(_) | Transmit::Packet(_) | Transmit::Tap(_) => 0,
+            Transmit::Tap(_, index) => *index,
+            Transmit::Vhost(_) | Transmit::Packet(_) => 0,
         }
     }
 
@@ -350,7 +351,7 @@ impl TxQueue {
             Transmit::Vhost(sender) => sender.max_frame_len(),
             Transmit::Packet(sender) => sender.max_frame_len(),
             Transmit::Xdp(sender) => sender.max_frame_len(),
-            Transmit::Tap(running) => running.max_frame_len(),
+            Transmit::Tap(running, _) => running.max_frame_len(),
         }
     }
 
@@ -410,7 +411,9 @@ impl TxQueue {
             // SAFETY: `burst` owned the buffers exclusively, and `drain_raw` has released them.
             Transmit::Xdp(sender) => unsafe { sender.transmit(raw) },
             // SAFETY: `burst` owned the buffers exclusively, and `drain_raw` has released them.
-            Transmit::Tap(running) => running.tap().map_or(0, |tap| unsafe { tap.transmit(raw) }),
+            Transmit::Tap(running, _) => {
+                running.tap().map_or(0, |tap| unsafe { tap.transmit(raw) })
+            }
         };
         // SAFETY: the driver owns and frees the first `sent` buffers; we still own the others.
         unsafe { extend_from_raw(burst, raw.get(sent..).unwrap_or_default()) };
