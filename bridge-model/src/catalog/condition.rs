@@ -468,6 +468,11 @@ conditions! {
         effect: "The setting is accepted but does not work as configured; the message says why.",
         remedy: "For a native VLAN, add a VLAN link for its VID. For a static MAC, bring up its port. For a mirror, add its interface. For a gateway bridge, set `transit: true`. Or remove the setting.",
         details: "`sluice status` shows only the remedy for the object concerned.";
+    VtepsMissing = "VTEPS_MISSING", Warning,
+        meaning: "Another gateway reaches external VTEPs or hosts for these VLANs that this gateway does not.",
+        effect: "This gateway is no backup for the VLANs. If it forwards them, those peers are cut off, and a VLAN with no peer left moves to the other gateway.",
+        remedy: "Compare the gateways in `sluice tunnels`. Check this gateway's routes and underlay switch, and with EVPN its route targets.",
+        details: "See docs/design/peers.md.";
     ConfigWarning = "CONFIG_WARNING", Info,
         meaning: "`sluice check` warns about an object: it is valid, but cannot carry frames as configured.",
         effect: "Frames that need this object are not forwarded.",
@@ -478,11 +483,6 @@ conditions! {
         effect: "If a gateway crashes, its VLANs stop until it is back. They do move when its trunk fails, or when it is drained or stopped.",
         remedy: "Join the missing gateway, if there is one. Otherwise add a witness on a third machine: `sluice cluster token --join witness`.",
         details: "A witness forwards nothing and needs no DPDK. Without one, see `failoverWithoutWitness` in docs/operate/redundancy.md#two-gateways-without-a-witness.";
-    VtepsMissing = "VTEPS_MISSING", Warning,
-        meaning: "Another gateway reaches external VTEPs or hosts for these VLANs that this gateway does not.",
-        effect: "This gateway is no backup for the VLANs. If it forwards them, those peers are cut off, and a VLAN with no peer left moves to the other gateway.",
-        remedy: "Compare the gateways in `sluice tunnels`. Check this gateway's routes and underlay switch, and with EVPN its route targets.",
-        details: "See docs/design/peers.md.";
     SingleFailure = "SINGLE_FAILURE", Info,
         meaning: "A VLAN has a single point of failure: the loss of one host, one trunk, one arbiter or one network of the heartbeats would stop it.",
         effect: "None yet.",

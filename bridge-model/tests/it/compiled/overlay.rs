@@ -269,7 +269,7 @@ fn c3_down_peer_is_removed_from_all_bridges_but_keeps_its_port_id() {
 #[test]
 fn c3_tunnel_that_is_set_down_is_removed_from_all_bridges_and_still_watched() {
     let found = site(&SITE.replace("bridges: [web]}", "bridges: [web], admin: down}"));
-    assert_eq!(flood(&found, "web"), ["p1", "@a/5001"]);
+    assert_eq!(flood(&found, "web"), ["@a/5001", "p1"]);
     assert!(found.tables.underlay.peers.iter().any(|peer| peer.name == name("far")));
 }
 

@@ -269,5 +269,7 @@ fn next_hop_that_misses_its_checks_is_reported_while_its_mac_is_still_known() {
     show(&shared, vec![NeighborView { is_silent: true, ..neighbor(NeighborState::Reachable, 0) }]);
 
     assert_eq!(words(&shared)[0], "NEIGHBOR_UNRESOLVED underlay/%up0:40/192.0.2.2");
-    assert!(found(&shared)[0].message.ends_with("without another path: 1"));
+    assert!(
+        found(&shared)[0].message.ends_with("(192.0.2.2) does not answer ARP requests on %up0:40")
+    );
 }
