@@ -410,8 +410,8 @@ impl TxQueue {
             Transmit::Packet(sender) => unsafe { sender.transmit(raw) },
             // SAFETY: `burst` owned the buffers exclusively, and `drain_raw` has released them.
             Transmit::Xdp(sender) => unsafe { sender.transmit(raw) },
-            // SAFETY: `burst` owned the buffers exclusively, and `drain_raw` has released them.
             Transmit::Tap(running, _) => {
+                // SAFETY: `burst` owned the buffers exclusively, and `drain_raw` has released them.
                 running.tap().map_or(0, |tap| unsafe { tap.transmit(raw) })
             }
         };
