@@ -7,8 +7,8 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 
 use bridge_model::compile::PeerTable;
 use bridge_model::types::{InterfaceId, MacAddr, Name, VlanId};
@@ -161,6 +161,7 @@ pub type NextHopKey = (InterfaceId, Option<VlanId>, IpAddr);
 pub struct UnderlayRegistry {
     next_hops: Mutex<BTreeMap<NextHopKey, Arc<NextHop>>>,
     peers: Mutex<BTreeMap<Name, Arc<AtomicPeer>>>,
+    admin_down: Mutex<Weak<AtomicPeer>>,
     down_peers: Arc<AtomicU32>,
 }
 
@@ -175,11 +176,15 @@ impl UnderlayRegistry {
         Arc::clone(self.peers.lock().entry(name.clone()).or_insert_with(|| self.new_peer()))
     }
 
-    /// Returns a state for a tunnel with `admin: down`. It has no name, so BFD cannot bring it up.
+    /// Returns the state that all tunnels with `admin: down` share. It has no name, so BFD cannot bring it up.
     pub(crate) fn admin_down_peer(&self) -> Arc<AtomicPeer> {
-        let state = self.new_peer();
-        state.set_up(false);
-        state
+        let mut shared = self.admin_down.lock();
+        shared.upgrade().unwrap_or_else(|| {
+            let state = self.new_peer();
+            state.set_up(false);
+            *shared = Arc::downgrade(&state);
+            state
+        })
     }
 
     fn new_peer(&self) -> Arc<AtomicPeer> {
