@@ -3,8 +3,11 @@
 //! [`AccessControl`](super::caller::AccessControl) sends every call through [`require`], so a new method needs the site
 //! until it is listed here.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use bridge_model::topology::Topology;
+use bridge_model::types::Revision;
 use proto::failure::Failure;
 use proto::v1::ErrorReason;
 use tokio::time::{Instant, sleep};
@@ -31,6 +34,18 @@ const OF_THE_HOST: [&str; 12] = [
     "/sluice.v1.GatewaySuppression/",
 ];
 
+/// The methods that can answer with the site that runs.
+const EXPORTS: [&str; 2] =
+    ["/sluice.v1.GatewayConfig/Export", "/sluice.v1.GatewayConfig/ExportStream"];
+
+/// The site to export: the stored one, unless the store trails the one that runs.
+pub(super) fn newest(backend: &dyn Backend, host: &dyn LocalHost) -> (Revision, Arc<Topology>) {
+    check(backend, host).err().and_then(|_| host.running()).unwrap_or_else(|| {
+        let state = backend.state();
+        (state.revision, Arc::clone(&state.topology))
+    })
+}
+
 /// Fails with the cause if `method` needs the site and this member does not know it.
 pub(super) async fn require(
     backend: &dyn Backend,
@@ -45,6 +60,14 @@ pub(super) async fn require(
         match check(backend, host) {
             Err(_) if backend.outage_reason().is_none() && Instant::now() < deadline => {
                 sleep(POLL_INTERVAL).await;
+            }
+            // A diverged member never catches up, and may run the only copy of some changes.
+            Err(_)
+                if EXPORTS.contains(&method)
+                    && backend.known_state().is_ok()
+                    && host.running().is_some() =>
+            {
+                return Ok(());
             }
             verdict => return verdict,
         }
@@ -65,8 +88,8 @@ fn check(backend: &dyn Backend, host: &dyn LocalHost) -> Result<(), Failure> {
     }
     let message = format!(
         "{} does not know the site: it runs revision {running} from its site file, but its store \
-         stays at revision {stored} until a leader confirms the rest. Ask another member, or read \
-         the site file",
+         stays at revision {stored} until a leader confirms the rest. Ask another member, or run \
+         `sluice export`",
         backend.options().name
     );
     Err(Failure::new(ErrorReason::NoLeader, message))

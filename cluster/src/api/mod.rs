@@ -149,6 +149,11 @@ pub trait LocalHost: std::fmt::Debug + Send + Sync + 'static {
     /// The revision that all workers of this host run.
     fn applied(&self) -> Revision;
 
+    /// The site that this host runs. A witness runs none.
+    fn running(&self) -> Option<(Revision, Arc<Topology>)> {
+        None
+    }
+
     /// The conditions of this host and of the site's objects on it, most severe first.
     fn conditions(&self) -> Vec<v1::Condition>;
 

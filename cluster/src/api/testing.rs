@@ -284,6 +284,7 @@ impl Backend for FakeMember {
 #[derive(Debug, Default)]
 pub(super) struct FakeHost {
     pub(super) applied: AtomicU64,
+    pub(super) running: Mutex<Option<Arc<Topology>>>,
     pub(super) offered: Mutex<Option<String>>,
     pub(super) file: Mutex<Option<(Topology, String)>>,
     pub(super) file_revision: Mutex<Option<Revision>>,
@@ -323,6 +324,9 @@ impl LocalHost for FakeHost {
     }
     fn applied(&self) -> Revision {
         Revision(self.applied.load(Ordering::Relaxed))
+    }
+    fn running(&self) -> Option<(Revision, Arc<Topology>)> {
+        Some((self.applied(), self.running.lock().clone()?))
     }
     fn conditions(&self) -> Vec<v1::Condition> {
         let object = "bridges/web".to_owned();

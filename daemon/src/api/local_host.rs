@@ -228,6 +228,11 @@ impl LocalHost for Local {
         self.shared.programmed()
     }
 
+    fn running(&self) -> Option<(Revision, Arc<Topology>)> {
+        let site = self.shared.site();
+        Some((site.revision, Arc::clone(&site.topology)))
+    }
+
     fn conditions(&self) -> Vec<v1::Condition> {
         self.conditions_to_proto(&status::conditions(&self.shared, self.shared.now()))
     }

@@ -16,7 +16,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status};
 
-use super::super::{caller, conditions, failures, wire};
+use super::super::{caller, conditions, failures, known_site, wire};
 use super::change::digest;
 use super::{
     ConfigService, SizeBudget, change_options, confirm_timeout, draft, in_background, read,
@@ -52,10 +52,9 @@ fn client(metadata: &MetadataMap) -> Release {
 
 impl ConfigService {
     async fn exported(&self) -> Result<v1::ExportResponse, Failure> {
-        let state = self.backend().state();
-        let revision = state.revision.0;
-        let document = in_background(move || truncation::export(&state.topology)).await?;
-        Ok(v1::ExportResponse { revision, document })
+        let (revision, site) = known_site::newest(self.backend(), self.host());
+        let document = in_background(move || truncation::export(&site)).await?;
+        Ok(v1::ExportResponse { revision: revision.0, document })
     }
 
     /// Collects the status of `objects`. With `is_local`, their conditions are only those of this host.

@@ -43,18 +43,21 @@ async fn without_a_store_only_the_methods_about_the_host_itself_are_answered() {
 }
 
 #[tokio::test]
-async fn store_that_trails_the_running_site_is_not_exported_until_it_has_caught_up() {
+async fn store_that_trails_the_running_site_is_not_read_and_the_running_site_is_exported() {
     let mut served = serve().await;
     let before = served.member.state();
     served.apply(document("bridges: [{name: web}]")).await.unwrap();
+    *served.host.running.lock() = Some(std::sync::Arc::clone(&served.member.state().topology));
     *served.member.lagging.lock() = Some(before);
     *served.member.cut_off.lock() = true;
 
-    let refused = failure(served.config.export(v1::ExportRequest {}).await.unwrap_err());
+    let web = v1::GetResourceRequest { name: "bridges/web".to_owned() };
+    let refused = failure(served.config.get_resource(web.clone()).await.unwrap_err());
 
     assert_eq!(refused.reason, ErrorReason::NoLeader);
     assert!(refused.message.contains("runs revision 2 from its site file"), "{refused}");
-    *served.member.lagging.lock() = None;
     let export = served.config.export(v1::ExportRequest {}).await.unwrap().into_inner();
-    assert!(export.document.contains("web"), "a read needs no leader");
+    assert!(export.revision == 2 && export.document.contains("web"), "{export:?}");
+    *served.member.lagging.lock() = None;
+    served.config.get_resource(web).await.expect("a read needs no leader");
 }
