@@ -21,7 +21,7 @@ impl Reach {
     }
 }
 
-/// What ARP or ND shows of the next hop of a path, worst first.
+/// The state of a path's next hop by ARP or ND, worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum NextHop {
     SilentRouter,
@@ -34,7 +34,7 @@ pub enum NextHop {
     Peer,
 }
 
-/// What became of the last pings of path MTU probing, worst first.
+/// The result of the last pings of path MTU probing, worst first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Echo {
     /// A router has returned them, because it has no way to the peer.

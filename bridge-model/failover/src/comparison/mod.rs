@@ -43,7 +43,7 @@ pub struct Sample<'a> {
     pub reports: &'a BTreeMap<Name, Arc<PeerReport>>,
 }
 
-/// What follows from the comparison for verdicts and health.
+/// The comparison's findings, which verdicts and health read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Findings {
     /// The peers that another gateway reaches and this host does not, each with that gateway.
@@ -60,7 +60,7 @@ pub struct Findings {
     pub cut_off: Vids,
 }
 
-/// What follows from the comparison for the [`Gateway`](crate::gateway::Gateway).
+/// The moves of VLANs that the comparison asks of the [`Gateway`](crate::gateway::Gateway).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Moves {
     /// The siblings to which this host leaves all its VLANs.

@@ -1,4 +1,4 @@
-//! What a gateway tells the other members of its peers.
+//! A gateway's report on its peers, which the other members read.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What the other peers of an endpoint mean for the path to one.
+//! The evidence that an endpoint's other peers give about the path to one peer.
 //!
 //! A peer that is still heard may be on the same side of a cut, such as behind a switch that has lost its uplink. Its
 //! frames therefore never stand for those of an end host. It is only a *third party* against a peer that is lost alone.

@@ -78,7 +78,7 @@ struct Session {
     flooded_at: Option<Duration>,
     /// The VLANs in which frames from the overlay have arrived in this round.
     from_overlay: VlanSet,
-    /// Those with frames of unknown origin. They are judged at the end of the round, by who has forwarded in it.
+    /// The VLANs with frames of unknown origin. They are judged at the end of the round, by who has forwarded in it.
     from_unknown: VlanSet,
     /// When a frame that the peer has forwarded last arrived, while its signals did not.
     forwarded_at: Option<Duration>,

@@ -247,7 +247,7 @@ impl World {
         if self.ledger.is_looping(frame) {
             return;
         }
-        // What stays in a rack is flooded there.
+        // A frame that cannot leave its rack is flooded there.
         let (port, is_taken) = (self.switch_port(from), self.switch_takes(from, frame.vlan));
         let known = is_taken.then(|| self.switch.learn_and_look_up(port, frame)).flatten();
         if is_taken && from != FABRIC && known.is_none_or(|port| port == FABRIC) {

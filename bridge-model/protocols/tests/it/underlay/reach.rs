@@ -1,4 +1,4 @@
-//! What shows whether peers are reached: the replies of any next hop, and the fate of pings. For IPv4 and IPv6.
+//! Tests of the evidence that peers are reached: replies of next hops, and pings. For IPv4 and IPv6.
 
 use bridge_model::compile::{PeerTable, UnderlayTable};
 use bridge_model::reach::Echo;
