@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use bridge_model::catalog::reason::DropReason;
 use bridge_model::topology::Topology;
-use bridge_model::types::{Name, Vni};
+use bridge_model::types::Name;
 use fwd::DropSample;
 
 use crate::state::tunnel_packet::Stray;
@@ -15,20 +15,12 @@ pub(super) fn of_sample(site: &Topology, here: &Name, sample: &DropSample) -> Op
     let packet = Stray::of_sample(sample)?;
     match sample.reason {
         DropReason::VtepUnknown => Some(unknown_vtep(site, here, packet.source)),
-        DropReason::VniUnknown => known_vni(site, packet.outer()?.vni),
         DropReason::TunnelUnexpected => Some(format!(
             "{} sends {} to {}. If it is a VTEP of the site, make that agree with `kind` and `udpPort` of its zone and with this host's `vtep`; without `dstport`, Linux uses port 8472.",
             packet.source, packet.shape, packet.destination
         )),
         _ => None,
     }
-}
-
-fn known_vni(site: &Topology, vni: Vni) -> Option<String> {
-    let name = &site.bridges.values().find(|bridge| bridge.vni == Some(vni))?.name;
-    Some(format!(
-        "The VNI is right, but bridges/{name} has no open port on this host. Nothing, if another host forwards it; `sluice status` says whether its VLAN is blocked."
-    ))
 }
 
 fn unknown_vtep(site: &Topology, here: &Name, source: IpAddr) -> String {
@@ -76,13 +68,6 @@ mod tests {
         );
         let site = bridge_model::site::parse("site", &text).unwrap();
         unknown_vtep(&site, &"a".parse().unwrap(), source.parse().unwrap())
-    }
-
-    #[test]
-    fn vni_of_a_blocked_bridge_is_not_blamed() {
-        let site = bridge_model::site::parse("site", "bridges: [{name: web, vni: 5001}]").unwrap();
-        let [right, wrong] = [5001, 5002].map(|vni| known_vni(&site, Vni::new(vni).unwrap()));
-        assert!(right.unwrap().starts_with("The VNI is right, but bridges/web") && wrong.is_none());
     }
 
     #[test]
