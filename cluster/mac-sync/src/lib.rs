@@ -25,6 +25,7 @@ mod names;
 mod own;
 mod receive;
 mod records;
+mod release;
 mod scope;
 mod send;
 #[cfg(test)]
@@ -42,6 +43,7 @@ use self::names::Names;
 use self::own::Own;
 use self::receive::Inbound;
 use self::records::{Key, Records};
+use self::release::LastScan;
 use self::send::Outbound;
 
 /// A learning domain that hosts have in common.
@@ -108,7 +110,7 @@ pub struct Limits {
     pub macs_per_peer: u64,
     /// Maximum number of MACs accepted from all members together.
     pub macs_of_peers: u64,
-    /// Maximum number of new domain names, and likewise of new port names, that one member may introduce.
+    /// Maximum number of domains, and likewise of ports, that have an ID because one member announced MACs in them.
     pub names_per_peer: u32,
 }
 
@@ -154,6 +156,7 @@ pub struct Registry {
     of_peers: u64,
     /// The highest plausible epoch. `None` until the applied index is known.
     last_epoch: Option<u64>,
+    last_scan: LastScan,
 }
 
 impl Registry {
@@ -171,6 +174,7 @@ impl Registry {
             restarts: 0,
             of_peers: 0,
             last_epoch: None,
+            last_scan: LastScan::default(),
         }
     }
 
@@ -196,9 +200,9 @@ impl Registry {
         self.own.start_over(&self.names, &mut self.records);
     }
 
-    /// Returns the ID of a domain, which is stable for the lifetime of the registry.
+    /// Returns the ID of a domain, which is valid until it is [released](Registry::release_ids).
     pub fn domain(&mut self, domain: &MacDomain) -> DomainId {
-        self.names.domain(domain)
+        self.names.domain(domain, None)
     }
 
     /// Returns the domain with this ID.
@@ -208,7 +212,7 @@ impl Registry {
 
     /// Returns the ID of a local port.
     pub fn port(&mut self, port: &Name) -> PortId {
-        self.names.port(port)
+        self.names.port(port, None)
     }
 
     /// Returns the name of the port with this ID, which may be on any host.
@@ -406,5 +410,10 @@ impl Registry {
     /// Number of a member's announcements that were refused as excessive or implausible.
     pub fn refused(&self, owner: NodeId) -> u64 {
         self.peers.get(&owner).map_or(0, |peer| peer.inbound.refused)
+    }
+
+    /// The members of whose current MACs this host lacks some, because they exceed a limit.
+    pub fn incomplete(&self) -> impl Iterator<Item = NodeId> {
+        self.peers.iter().filter(|(_, peer)| peer.inbound.incomplete).map(|(node, _)| *node)
     }
 }

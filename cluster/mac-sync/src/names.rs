@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use bridge_model::replicated::NodeId;
 use bridge_model::types::Name;
 
 use super::{DomainId, MacDomain, PortId};
@@ -30,78 +31,144 @@ fn fingerprint_of(text: &str, number: u64) -> u64 {
     fold(hash ^ SECOND, FIRST)
 }
 
-/// The IDs of domains, bridges and ports. IDs are never released.
-#[derive(Debug, Default)]
-pub(super) struct Names {
-    domains: Vec<(MacDomain, u64)>,
-    domain_ids: BTreeMap<MacDomain, u32>,
-    /// The bridge ID of each domain, indexed by domain ID.
-    bridges: Vec<u32>,
-    bridge_ids: BTreeMap<Name, u32>,
-    ports: Vec<(Name, u64)>,
-    port_ids: BTreeMap<Name, u32>,
+#[derive(Debug)]
+struct Slot<K> {
+    name: K,
+    fingerprint: u64,
+    /// The member whose announcement introduced the name, and against whose limit it counts.
+    from: Option<NodeId>,
 }
 
-fn number(count: usize) -> u32 {
-    u32::try_from(count).unwrap_or(u32::MAX)
+/// The IDs of one kind of name. A released ID is reused.
+#[derive(Debug)]
+pub(super) struct Ids<K> {
+    slots: Vec<Option<Slot<K>>>,
+    ids: BTreeMap<K, u32>,
+    free: Vec<u32>,
+    /// Number of names that each member has introduced.
+    introduced: BTreeMap<NodeId, u32>,
+}
+
+impl<K> Default for Ids<K> {
+    fn default() -> Self {
+        Self {
+            slots: Vec::new(),
+            ids: BTreeMap::new(),
+            free: Vec::new(),
+            introduced: BTreeMap::new(),
+        }
+    }
+}
+
+impl<K: Clone + Ord> Ids<K> {
+    fn add(&mut self, name: &K, fingerprint: u64, from: Option<NodeId>) -> u32 {
+        let id = self.free.pop().unwrap_or_else(|| {
+            self.slots.push(None);
+            u32::try_from(self.slots.len() - 1).unwrap_or(u32::MAX)
+        });
+        self.slots[id as usize] = Some(Slot { name: name.clone(), fingerprint, from });
+        self.ids.insert(name.clone(), id);
+        if let Some(from) = from {
+            *self.introduced.entry(from).or_default() += 1;
+        }
+        id
+    }
+
+    fn get(&self, id: u32) -> Option<&Slot<K>> {
+        self.slots.get(id as usize)?.as_ref()
+    }
+
+    /// One more than the highest ID that was ever assigned.
+    pub(super) fn range(&self) -> usize {
+        self.slots.len()
+    }
+
+    pub(super) fn introduced_by(&self, member: NodeId) -> u32 {
+        self.introduced.get(&member).copied().unwrap_or(0)
+    }
+
+    /// Releases each ID that is not marked in `used`.
+    pub(super) fn retain(&mut self, used: &[bool]) {
+        for ((id, slot), is_used) in (0..).zip(&mut self.slots).zip(used) {
+            let Some(slot) = slot.take_if(|_| !is_used) else { continue };
+            self.ids.remove(&slot.name);
+            self.free.push(id);
+            if let Some(from) = slot.from {
+                self.introduced.entry(from).and_modify(|count| *count -= 1);
+            }
+        }
+        self.introduced.retain(|_, count| *count > 0);
+    }
+}
+
+/// The IDs of domains, bridges and ports.
+#[derive(Debug, Default)]
+pub(super) struct Names {
+    pub(super) domains: Ids<MacDomain>,
+    /// The bridge ID of each domain, indexed by domain ID.
+    domain_bridges: Vec<u32>,
+    pub(super) bridges: Ids<Name>,
+    pub(super) ports: Ids<Name>,
 }
 
 impl Names {
-    pub(super) fn domain(&mut self, domain: &MacDomain) -> DomainId {
-        if let Some(id) = self.domain_ids.get(domain) {
-            return DomainId(*id);
+    /// Number of names of all kinds that have an ID.
+    pub(super) fn count(&self) -> usize {
+        self.domains.ids.len() + self.bridges.ids.len() + self.ports.ids.len()
+    }
+
+    /// Returns the ID of a domain. A new one counts against the member `from`.
+    pub(super) fn domain(&mut self, domain: &MacDomain, from: Option<NodeId>) -> DomainId {
+        if let Some(id) = self.known_domain(domain) {
+            return id;
         }
-        let id = number(self.domains.len());
         let vid = domain.payload_vid.map_or(0, |vid| u64::from(vid.get()));
-        self.domains.push((domain.clone(), fingerprint_of(domain.bridge.as_str(), vid)));
-        self.domain_ids.insert(domain.clone(), id);
+        let id = self.domains.add(domain, fingerprint_of(domain.bridge.as_str(), vid), from);
         let bridge = self.bridge(&domain.bridge);
-        self.bridges.push(bridge);
+        self.domain_bridges.resize(self.domains.range(), 0);
+        self.domain_bridges[id as usize] = bridge;
         DomainId(id)
     }
 
     pub(super) fn bridge(&mut self, bridge: &Name) -> u32 {
-        let next = number(self.bridge_ids.len());
-        *self.bridge_ids.entry(bridge.clone()).or_insert(next)
+        let known = self.bridges.ids.get(bridge).copied();
+        known.unwrap_or_else(|| self.bridges.add(bridge, 0, None))
     }
 
     pub(super) fn bridge_of(&self, domain: u32) -> u32 {
-        self.bridges.get(domain as usize).copied().unwrap_or_default()
+        self.domain_bridges.get(domain as usize).copied().unwrap_or_default()
     }
 
     /// Returns the ID of a domain without assigning a new one.
     pub(super) fn known_domain(&self, domain: &MacDomain) -> Option<DomainId> {
-        self.domain_ids.get(domain).copied().map(DomainId)
+        self.domains.ids.get(domain).copied().map(DomainId)
     }
 
     pub(super) fn domain_of(&self, id: DomainId) -> Option<&MacDomain> {
-        self.domains.get(id.0 as usize).map(|(domain, _)| domain)
+        self.domains.get(id.0).map(|slot| &slot.name)
     }
 
     pub(super) fn domain_fingerprint(&self, domain: u32) -> u64 {
-        self.domains.get(domain as usize).map_or(0, |(_, fingerprint)| *fingerprint)
+        self.domains.get(domain).map_or(0, |slot| slot.fingerprint)
     }
 
-    pub(super) fn port(&mut self, port: &Name) -> PortId {
-        if let Some(id) = self.port_ids.get(port) {
-            return PortId(*id);
-        }
-        let id = number(self.ports.len());
-        self.ports.push((port.clone(), fingerprint_of(port.as_str(), 0)));
-        self.port_ids.insert(port.clone(), id);
-        PortId(id)
+    /// Returns the ID of a port. A new one counts against the member `from`.
+    pub(super) fn port(&mut self, port: &Name, from: Option<NodeId>) -> PortId {
+        let known = self.known_port(port);
+        known
+            .unwrap_or_else(|| PortId(self.ports.add(port, fingerprint_of(port.as_str(), 0), from)))
     }
 
     /// Returns the ID of a port without assigning a new one.
     pub(super) fn known_port(&self, port: &Name) -> Option<PortId> {
-        self.port_ids.get(port).copied().map(PortId)
+        self.ports.ids.get(port).copied().map(PortId)
     }
 
     pub(super) fn port_of(&self, id: u32) -> Option<&Name> {
-        self.ports.get(id as usize).map(|(name, _)| name)
+        self.ports.get(id).map(|slot| &slot.name)
     }
 
     pub(super) fn port_fingerprint(&self, port: u32) -> u64 {
-        self.ports.get(port as usize).map_or(0, |(_, fingerprint)| *fingerprint)
+        self.ports.get(port).map_or(0, |slot| slot.fingerprint)
     }
 }

@@ -24,7 +24,7 @@ pub(super) struct PortLog {
     pub(super) entries: VecDeque<(u64, u32)>,
     stale: usize,
     /// The number of the last change that withdrew all MACs of the port.
-    gone: u64,
+    pub(super) gone: u64,
 }
 
 impl PortLog {

@@ -26,11 +26,8 @@ pub(super) struct Inbound {
     digest: u64,
     /// Number of MACs that were refused as excessive or implausible.
     pub(super) refused: u64,
-    /// Number of new domain names that this member has introduced. `ports` counts new port names.
-    domains: u32,
-    ports: u32,
     /// Whether some MACs were refused, so that the digest cannot match.
-    incomplete: bool,
+    pub(super) incomplete: bool,
 }
 
 impl Inbound {
@@ -102,7 +99,12 @@ impl Registry {
             inbound.filling = false;
         }
         let differs = inbound.count != macs.count || inbound.digest != macs.digest;
-        let wrong = macs.verifiable && !inbound.filling && !inbound.incomplete && differs;
+        let is_comparable = macs.verifiable && !inbound.filling;
+        inbound.incomplete &= differs || !is_comparable;
+        // Refused MACs are not sent again, so ask for a full set once they would fit.
+        let wrong = is_comparable
+            && differs
+            && (!inbound.incomplete || self.has_room(from, &inbound, macs.count));
         if wrong {
             inbound.have = 0;
         }
@@ -112,6 +114,20 @@ impl Registry {
         }
         self.purge_tombstones();
         receipt
+    }
+
+    /// Whether the limits would admit a set of `count` MACs from a member, in place of its present set.
+    fn has_room(&self, member: NodeId, inbound: &Inbound, count: u64) -> bool {
+        let of_others = self.of_peers.saturating_sub(inbound.count);
+        count <= self.limits.macs_per_peer
+            && of_others.saturating_add(count) <= self.limits.macs_of_peers
+            && self.has_room_for_names(member)
+    }
+
+    /// Whether a member may introduce another domain and another port.
+    pub(super) fn has_room_for_names(&self, member: NodeId) -> bool {
+        let (domains, ports) = (&self.names.domains, &self.names.ports);
+        domains.introduced_by(member).max(ports.introduced_by(member)) < self.limits.names_per_peer
     }
 
     /// Whether the message's epochs and sequence numbers are within the range that a member can produce.
@@ -173,7 +189,7 @@ impl Registry {
             }
             return;
         }
-        let Some((domain, port)) = self.intern_names(inbound, &named, &port) else {
+        let Some((domain, port)) = self.intern_names(owner, &named, &port) else {
             inbound.refused += group.macs.len() as u64;
             inbound.incomplete = true;
             return;
@@ -187,29 +203,14 @@ impl Registry {
         }
     }
 
-    /// Returns the IDs of a member's domain and port, or `None` if it has introduced too many new names. The limit
-    /// exists because IDs are never released.
-    fn intern_names(
-        &mut self,
-        inbound: &mut Inbound,
-        domain: &MacDomain,
-        port: &Name,
-    ) -> Option<(u32, u32)> {
-        let limit = self.limits.names_per_peer;
-        let takes = |used: &mut u32| {
-            let room = *used < limit;
-            *used += u32::from(room);
-            room
-        };
-        let domain = match self.names.known_domain(domain) {
-            Some(id) => id,
-            None => takes(&mut inbound.domains).then(|| self.names.domain(domain))?,
-        };
-        let port = match self.names.known_port(port) {
-            Some(id) => id,
-            None => takes(&mut inbound.ports).then(|| self.names.port(port))?,
-        };
-        Some((domain.0, port.0))
+    /// Returns the IDs of a member's domain and port, or `None` if it has introduced too many names.
+    fn intern_names(&mut self, owner: u16, domain: &MacDomain, port: &Name) -> Option<(u32, u32)> {
+        let (from, limit) = (self.records.node_of(owner), self.limits.names_per_peer);
+        let names = &mut self.names;
+        let fits = (names.known_domain(domain).is_some()
+            || names.domains.introduced_by(from) < limit)
+            && (names.known_port(port).is_some() || names.ports.introduced_by(from) < limit);
+        fits.then(|| (names.domain(domain, Some(from)).0, names.port(port, Some(from)).0))
     }
 
     /// Applies a member's announcement of one MAC.

@@ -9,6 +9,7 @@ use std::hash::{BuildHasher, Hash, Hasher, RandomState};
 use bridge_model::replicated::NodeId;
 
 use super::names::fold;
+use super::release::{Used, mark};
 use super::{DomainId, Effect, PortId};
 
 /// The null index.
@@ -152,6 +153,12 @@ pub(super) struct Record {
     pub(super) sent: bool,
 }
 
+impl Record {
+    fn is_unused(&self) -> bool {
+        self.head == NONE && !self.dirty && self.installed == NO_OWNER
+    }
+}
+
 /// Maximum number of records that one call visits, which bounds how long the registry stays locked.
 pub(super) const SLICE: u32 = 4096;
 
@@ -182,7 +189,8 @@ pub(super) struct Records {
     free_announcements: Vec<u32>,
     dirty: VecDeque<u32>,
     sweeps: VecDeque<Sweep>,
-    owners: Vec<NodeId>,
+    /// The member of each owner index. `None` if the index is free.
+    owners: Vec<Option<NodeId>>,
     /// Owners whose announcements are kept but ignored.
     hidden: BTreeSet<u16>,
 }
@@ -201,31 +209,58 @@ impl Records {
             free_announcements: Vec::new(),
             dirty: VecDeque::new(),
             sweeps: VecDeque::new(),
-            owners: vec![node],
+            owners: vec![Some(node)],
             hidden: BTreeSet::new(),
         }
     }
 
-    /// Returns the index of an owner. The index stays the same if the member stops being a peer for a while.
+    /// Returns the index of an owner. The index stays the same until it is [released](Self::retain_owners).
     pub(super) fn add_owner(&mut self, node: NodeId) -> Option<u16> {
-        if let Some(known) = self.owners.iter().position(|owner| *owner == node) {
-            return u16::try_from(known).ok();
-        }
-        let slot = u16::try_from(self.owners.len()).ok().filter(|slot| *slot != NO_OWNER)?;
-        self.owners.push(node);
+        let find = |wanted| self.owners.iter().position(|owner| *owner == wanted);
+        let at = find(Some(node)).or_else(|| find(None)).unwrap_or(self.owners.len());
+        let slot = u16::try_from(at).ok().filter(|slot| *slot != NO_OWNER)?;
+        self.owners.resize(self.owners.len().max(at + 1), None);
+        self.owners[at] = Some(node);
         Some(slot)
     }
 
+    pub(super) fn owner_count(&self) -> usize {
+        self.owners.iter().flatten().count()
+    }
+
+    /// Releases each owner index that is not marked in `used`.
+    pub(super) fn retain_owners(&mut self, used: &[bool]) {
+        for (owner, is_used) in self.owners.iter_mut().zip(used) {
+            *owner = owner.filter(|_| *is_used);
+        }
+    }
+
+    /// Returns the IDs to which records and announcements refer, given the ranges of domain and port IDs.
+    pub(super) fn used(&self, domains: usize, ports: usize) -> Used {
+        let [domains, ports, owners] =
+            [domains, ports, self.owners.len()].map(|len| vec![false; len]);
+        let mut used = Used { domains, ports, owners };
+        mark(&mut used.owners, OWN);
+        for record in self.records.iter().filter(|record| !record.is_unused()) {
+            mark(&mut used.domains, record.key.domain());
+            mark(&mut used.owners, record.installed);
+        }
+        for entry in self.announcements.iter().filter(|entry| entry.owner != NO_OWNER) {
+            mark(&mut used.ports, entry.port);
+        }
+        used
+    }
+
     pub(super) fn set_node(&mut self, node: NodeId) {
-        self.owners[usize::from(OWN)] = node;
+        self.owners[usize::from(OWN)] = Some(node);
     }
 
     pub(super) fn node(&self) -> NodeId {
         self.node_of(OWN)
     }
 
-    fn node_of(&self, owner: u16) -> NodeId {
-        self.owners.get(usize::from(owner)).copied().unwrap_or_default()
+    pub(super) fn node_of(&self, owner: u16) -> NodeId {
+        self.owners.get(usize::from(owner)).copied().flatten().unwrap_or_default()
     }
 
     pub(super) fn find(&self, key: Key) -> Option<u32> {
@@ -361,8 +396,7 @@ impl Records {
     /// Frees a record if it has no announcements and is no longer in the FDB.
     pub(super) fn release(&mut self, id: u32) {
         let record = *self.record(id);
-        let unused = record.head == NONE && !record.dirty && record.installed == NO_OWNER;
-        if unused && self.ids.get(&record.key) == Some(&id) {
+        if record.is_unused() && self.ids.get(&record.key) == Some(&id) {
             self.ids.remove(&record.key);
             self.free_records.push(id);
         }

@@ -79,6 +79,13 @@ impl Outbound {
         }
     }
 
+    /// Returns the ports whose withdrawal this member has yet to acknowledge. A full set makes withdrawals needless.
+    pub(super) fn untold_gone_ports(&self, own: &Own) -> Vec<u32> {
+        let told = |port: u32| self.cursor(port as usize).max(self.full_from.unwrap_or(0));
+        let logs = (0..).zip(&own.logs).filter(|(port, log)| log.gone > told(*port));
+        logs.filter(|_| !self.wants_full).map(|(port, _)| port).collect()
+    }
+
     /// Schedules a full set for immediate sending.
     pub(super) fn restart(&mut self) {
         self.wants_full = true;

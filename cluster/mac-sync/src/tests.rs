@@ -1,5 +1,6 @@
 //! Tests that hosts converge on the same MACs under any network behaviour.
 
+mod churn;
 mod convergence;
 mod scopes;
 mod single;

@@ -114,7 +114,8 @@ impl Net {
     }
 
     fn start(&mut self, host: u64) {
-        let limits = Limits { batch: 3, ..Limits::default() };
+        // The low limit on names makes every new ID a reason to release the unused ones.
+        let limits = Limits { batch: 3, names_per_peer: 16, ..Limits::default() };
         let mut registry = Registry::new(NodeId(host), limits);
         add_peers(&mut registry, 1..=HOSTS);
         self.incarnations += 1;
@@ -208,7 +209,12 @@ impl Net {
                 self.registry(from).unshare(now, NodeId(to), &name("blue"));
             }
             Step::Rejoin { host } => add_peers(self.registry(host), 1..=HOSTS),
-            Step::Pass { millis } => self.now += Duration::from_millis(millis),
+            Step::Pass { millis } => {
+                self.now += Duration::from_millis(millis);
+                for host in self.hosts.values_mut() {
+                    host.registry.release_ids(self.now, []);
+                }
+            }
         }
     }
 

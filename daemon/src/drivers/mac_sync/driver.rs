@@ -95,6 +95,7 @@ impl<E: Exchange> MacSync<E> {
             self.last_check = Some(now);
             self.hosts = self.exchange.hosts();
             self.follow_registry();
+            self.release_ids();
             self.report_refused(now);
         }
         self.follow_site(is_check_due);
@@ -142,6 +143,21 @@ impl<E: Exchange> MacSync<E> {
         self.held = HeldWithdrawals::default();
         self.unresolved.clear();
         self.over_limit.clear();
+    }
+
+    /// Lets the registry release the IDs that it no longer needs, and forgets them here.
+    pub(super) fn release_ids(&mut self) {
+        let now = self.exchange.now();
+        self.exchange.with_macs(|registry| {
+            if registry.identity() == self.identity
+                && registry.release_ids(now, self.held.domains())
+            {
+                self.routes.forget_released(registry);
+                for domains in [&mut self.unresolved, &mut self.over_limit] {
+                    domains.retain(|domain_id| registry.domain_of(*domain_id).is_some());
+                }
+            }
+        });
     }
 
     fn follow_site(&mut self, is_check_due: bool) {

@@ -121,6 +121,17 @@ impl Routes {
         domain_ids
     }
 
+    /// Drops the mappings of the IDs that the registry may have released.
+    pub(super) fn forget_released(&mut self, registry: &Registry) {
+        let exists = |domain_id: &DomainId| registry.domain_of(*domain_id).is_some();
+        self.outward.clear();
+        self.inward.retain(|domain_id, _| exists(domain_id));
+        self.domain_ids.retain(|_, domain_ids| {
+            domain_ids.retain(exists);
+            !domain_ids.is_empty()
+        });
+    }
+
     pub(super) fn is_of(&self, site: &Arc<SiteView>, hosts: &Members) -> bool {
         Arc::ptr_eq(&self.site, site) && self.hosts == *hosts
     }

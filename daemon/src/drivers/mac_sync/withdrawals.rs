@@ -34,6 +34,10 @@ impl HeldWithdrawals {
         self.queue.is_empty()
     }
 
+    pub(super) fn domains(&self) -> impl Iterator<Item = DomainId> {
+        self.queue.iter().map(|(_, withdrawal)| withdrawal.domain_id)
+    }
+
     pub(super) fn hold(&mut self, until: Duration, withdrawal: Withdrawal) {
         self.queue.push_back((until, withdrawal));
     }

@@ -228,6 +228,28 @@ fn remote_mac_stays_in_the_table_until_withdrawn() {
 }
 
 #[test]
+fn reused_ids_lead_to_their_new_domain_and_port() {
+    let mut world = World::new(SITE);
+    let port = world.other.port(&"q2".parse().unwrap());
+    let own = world.other.domain(&MacDomain { bridge: "own".parse().unwrap(), payload_vid: None });
+    world.other.learned(NOW, own, 0x0200_0000_0007, port);
+    world.settle();
+    world.other.port_gone(port);
+    world.settle();
+    for number in 0..Limits::default().names_per_peer {
+        world.own.registry.lock().port(&format!("old-{number}").parse().unwrap());
+    }
+    world.sync.release_ids();
+    assert_eq!(world.own.registry.lock().domain_of(DomainId(0)), None);
+
+    world.learn_there(0x0200_0000_0008);
+    world.learn("blue", "p1", 0x0200_0000_0001);
+    world.settle();
+    assert_eq!(blue(&mut world.own.registry.lock()), DomainId(0));
+    assert_eq!((world.at(0x0200_0000_0008), world.announced()), (Some(peer()), 1));
+}
+
+#[test]
 fn remote_mac_is_installed_during_a_full_table_scan() {
     let mut world = World::new(SITE);
     world.learn_there(0x0200_0000_0007);
