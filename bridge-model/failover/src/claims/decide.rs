@@ -90,7 +90,15 @@ impl Segment {
             None if runs.clone().any(|run| run.has_left(now) && run.is_live(now)) => {
                 Presence::Absent
             }
-            None if context.facts.heartbeating.contains(host) => Presence::Legacy,
+            None if context.facts.heartbeating.contains(host) => {
+                // After a stall, a member's heartbeats may return before its claims.
+                let has_stalled = runs.clone().any(|run| run.is_member() && !run.has_left(now));
+                if has_stalled && !context.has_legacy_members {
+                    Presence::Unknown
+                } else {
+                    Presence::Legacy
+                }
+            }
             None if runs.clone().any(|run| run.has_left(now)) => Presence::Absent,
             None => {
                 let is_silent = now >= self.listening_since + context.hold_time()

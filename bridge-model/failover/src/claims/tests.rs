@@ -354,6 +354,19 @@ fn cl5_forward_alone_mode_overrides_drain_and_ends_when_last_sibling_is_removed(
 }
 
 #[test]
+fn cl6_vlans_stay_when_the_heartbeats_of_a_stalled_sibling_return_before_its_claims() {
+    for (has_legacy_members, stays) in [(false, true), (true, false)] {
+        let mut net = Net::pair("failoverWithoutWitness: true");
+        net.set(1, Setting::LegacyMembers(has_legacy_members));
+        net.nodes.remove(&2);
+        net.run(5);
+        net.change(1, |node| node.facts.heartbeating = [name("gw-2")].into());
+        net.run(1);
+        assert_eq!(net.counts() == [ALL], stays);
+    }
+}
+
+#[test]
 fn cl6_vlans_move_back_while_a_member_runs_an_older_release() {
     let mut net = Net::pair("");
     let before = net.counts();
