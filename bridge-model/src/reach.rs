@@ -11,6 +11,14 @@ pub enum Reach {
 }
 
 impl Reach {
+    /// Whether a peer that was in the state `before` has come closer.
+    pub const fn is_better_than(self, before: Self) -> bool {
+        matches!(
+            (before, self),
+            (Self::NotReached, Self::Unknown | Self::Reached) | (Self::Unknown, Self::Reached)
+        )
+    }
+
     /// The word used in the API.
     pub const fn word(self) -> &'static str {
         match self {

@@ -1,5 +1,5 @@
-//! Fuzzes signed and checksummed messages: heartbeats, claims, loop and trunk probes, switchover messages, tokens and
-//! certificates.
+//! Fuzzes signed and checksummed messages: heartbeats, claims, loop and trunk probes, switchover messages, reports of
+//! strays, tokens and certificates.
 //!
 //! A fuzzer cannot guess an HMAC, so the input is sealed here with the correct key, as a member would do.
 
@@ -9,6 +9,7 @@ use bridge_model::key::ClusterKey;
 use bridge_model::types::{MacAddr, Tpid};
 use cluster_security::identity::{self, ClientIdentity, MemberIdentity};
 use cluster_security::token::{ApiToken, JOIN_PREFIX, JoinToken};
+use failover::announce::strays;
 use failover::claims::Claim;
 use failover::heartbeat::Heartbeat;
 use failover::paths::notice::{Notice, Secret};
@@ -41,6 +42,7 @@ pub fn sealed(input: &[u8]) -> Outcome {
         trunk_probe(&sealed, &key),
         trunk_report(&sealed, &key),
         switchover(&sealed, &key),
+        stray_report(&sealed, &key),
         failure_notice(&sealed),
         pseudowire_hello(input),
         join_token(&with_checksum(input)),
@@ -105,6 +107,13 @@ fn switchover(sealed: &[u8], key: &ClusterKey) -> Option<()> {
     let mut frames = digest::open(sealed, key)?;
     frames.truncate(digest::MAX_FRAMES);
     assert_eq!(digest::open(&digest::seal(&frames, key), key), Some(frames));
+    Some(())
+}
+
+fn stray_report(sealed: &[u8], key: &ClusterKey) -> Option<()> {
+    let all = strays::open(sealed, key)?;
+    let again = strays::seal(&all, key).into_iter().map(|message| strays::open(&message, key));
+    assert_eq!(again.collect::<Option<Vec<_>>>().map(|parts| parts.concat()), Some(all));
     Some(())
 }
 

@@ -33,6 +33,7 @@ mod pipeline;
 mod policer;
 mod publication;
 mod storm;
+pub mod strays;
 mod sync;
 mod takeover_monitor;
 pub mod trace;

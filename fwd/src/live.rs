@@ -18,6 +18,7 @@ use crate::neighbors::NeighborTable;
 use crate::pending::PendingMacs;
 use crate::pins::PinTable;
 use crate::policer::PolicerRegistry;
+use crate::strays::Strays;
 use crate::takeover_monitor::TakeoverMonitor;
 use crate::underlay::UnderlayRegistry;
 
@@ -93,6 +94,7 @@ pub struct LiveState {
     /// The token buckets of rate limits.
     policers: PolicerRegistry,
     pub(crate) takeover_monitor: TakeoverMonitor,
+    pub(crate) strays: Strays,
     pub(crate) duplicates: DuplicateFilter,
 }
 
@@ -117,6 +119,7 @@ impl LiveState {
             lags: LagRegistry::default(),
             policers: PolicerRegistry::default(),
             takeover_monitor: TakeoverMonitor::default(),
+            strays: Strays::default(),
             duplicates: DuplicateFilter::default(),
         }
     }
@@ -182,6 +185,10 @@ impl LiveState {
 
     pub fn takeover_monitor(&self) -> &TakeoverMonitor {
         &self.takeover_monitor
+    }
+
+    pub fn strays(&self) -> &Strays {
+        &self.strays
     }
 
     /// The learning domain has reached its MAC limit.

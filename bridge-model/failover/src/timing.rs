@@ -223,17 +223,33 @@ impl Timing {
         ms(200) + self.slack * 2
     }
 
-    /// How long to wait for traffic after each round of announcements. There are several rounds because any may be
-    /// lost.
-    pub fn announcement_waits(&self) -> [Duration; 3] {
-        [200, 600, 400].map(|wait| ms(wait) + self.slack / 2)
+    /// The waits between the quick rounds of announcements.
+    pub fn announcement_waits(&self) -> [Duration; 2] {
+        [200, 600].map(|wait| ms(wait) + self.slack / 2)
     }
 
-    /// The wait from the end of those rounds to the late one. By then RSTP has opened an edge port, and a fault of the
-    /// switch port has ended or has been found by the continuity checks.
-    pub fn late_announcement(&self) -> Duration {
-        self.claim_hold() * 4
+    /// How long workers watch for traffic after the last quick round.
+    pub fn announcement_watch(&self) -> Duration {
+        ms(400) + self.slack / 2
     }
+
+    /// The shortest wait before a later round. By then RSTP has opened an edge port.
+    pub const FIRST_REPEAT: Duration = ms(4000);
+
+    /// The wait before a later round, in a series of this age. A receiver that was away is thus told within half the
+    /// time that has passed since the move.
+    pub fn announcement_repeat(age: Duration) -> Duration {
+        (age / 2).clamp(Self::FIRST_REPEAT, ms(30_000))
+    }
+
+    /// How long a stale entry may last: twice the usual ageing time of a switch.
+    pub const STALE_ENTRY: Duration = ms(600_000);
+
+    /// The interval at which a gateway reports its stray frames.
+    pub const STRAY_REPORT: Duration = ms(100);
+
+    /// The time before the same sender is told of the same MAC again, while its frames go astray.
+    pub const REPAIR_AGAIN: Duration = ms(500);
 
     /// How long workers watch for a takeover after a change is reported, and how long the withdrawal of a segment's
     /// MAC waits for such a report.

@@ -61,6 +61,8 @@ pub struct Report {
     pub has_controller_problem: bool,
     /// Whether the `refused` revision affects none of the host's trunks and linked VLANs.
     pub runs_all_vlans: bool,
+    /// Whether VLANs have moved, and the host has yet to send their first announcements.
+    pub is_announcing: bool,
     /// The gateway bridges on which the host would not take over any VLAN.
     pub resigned: BTreeSet<Name>,
 }
@@ -111,6 +113,7 @@ impl From<Report> for cluster::Report {
             has_controller_problem: report.has_controller_problem,
             resigned: report.resigned.iter().map(Name::to_string).collect(),
             runs_all_vlans: report.runs_all_vlans,
+            is_announcing: report.is_announcing,
             has_lost_tunnels: report.has_lost_tunnels,
         }
     }
@@ -253,6 +256,7 @@ impl From<cluster::Report> for Report {
             has_controller_problem: report.has_controller_problem,
             resigned: report.resigned.iter().filter_map(|name| name.parse().ok()).collect(),
             runs_all_vlans: report.runs_all_vlans,
+            is_announcing: report.is_announcing,
             has_lost_tunnels: report.has_lost_tunnels,
         }
     }
@@ -312,6 +316,7 @@ mod tests {
             ]
             .into(),
             runs_all_vlans: true,
+            is_announcing: true,
             resigned: ["gw".parse().unwrap()].into(),
         };
 

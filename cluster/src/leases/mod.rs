@@ -15,6 +15,7 @@ use std::time::Duration;
 use bridge_model::assignment::Incarnation;
 use bridge_model::key::ClusterKey;
 use bridge_model::replicated::NodeId;
+use failover::announce::Stray;
 use failover::claims::Received;
 use failover::heartbeat::Format;
 use failover::member::{self, Member, Overview, Report};
@@ -50,6 +51,9 @@ pub trait DataPlane: Send {
     /// Passes on another host's report of trunk probes.
     fn deliver_trunk_report(&mut self, report: probing::Report);
 
+    /// Passes on the frames that have gone astray to another gateway.
+    fn deliver_strays(&mut self, strays: Vec<Stray>);
+
     /// Sends a host message over the underlay.
     fn send_underlay(&mut self, to: IpAddr, payload: Vec<u8>);
 }
@@ -79,6 +83,8 @@ pub enum Command {
     Format(Format),
     /// Sends this member a report of trunk probes.
     TrunkReport(NodeId, Box<probing::Report>),
+    /// Tells these members of the frames that have gone astray to this one.
+    Strays(Vec<NodeId>, Vec<Stray>),
     /// Sends a sealed (authenticated) VLAN claim to the given member.
     Claim(NodeId, Vec<u8>),
     /// A command for the lease state machine.

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bridge_model::key::ClusterKey;
 use bridge_model::replicated::NodeId;
+use failover::announce::strays;
 use failover::claims::Claim;
 use failover::heartbeat::{Format, Heartbeat, MAX_LEN};
 use failover::member::{self, Action, Event, Member, Overview};
@@ -136,7 +137,7 @@ impl Thread {
         }
     }
 
-    /// Returns the waiting heartbeats, and handles switchover messages and reports of trunk probes.
+    /// Returns the waiting heartbeats, and handles the other messages.
     fn take_packets(&mut self, now: Duration) -> Vec<Heartbeat> {
         let mut heartbeats = Vec::new();
         let mut buffer = [0; MAX_LEN];
@@ -165,6 +166,10 @@ impl Thread {
             if self.duplicates.is_first(path, bytes) {
                 self.data_plane.as_mut()?.deliver_trunk_report(report);
             }
+            return None;
+        }
+        if let Some(strays) = strays::open(bytes, key) {
+            self.data_plane.as_mut()?.deliver_strays(strays);
             return None;
         }
         if let Some(claim) = Claim::open(bytes, Some(key)).filter(|claim| claim.is_authentic) {
@@ -219,6 +224,13 @@ impl Thread {
             }
             Command::Format(format) => (self.format, self.has_warned) = (format, false),
             Command::TrunkReport(to, report) => self.send([to], |key| report.seal(key)),
+            Command::Strays(to, all) => {
+                for message in
+                    self.key.as_ref().map(|key| strays::seal(&all, key)).unwrap_or_default()
+                {
+                    self.send(to.iter().copied(), |_| message);
+                }
+            }
             Command::Claim(to, payload) => self.send_udp(to, &payload),
             Command::Member(command) => {
                 if let member::Order::Drill(gateway) = &command {

@@ -345,7 +345,6 @@ impl Control {
         }
         let site = self.shared.site();
         let lost = peers::flushes_for_lost_peers(&reports);
-        let was_down = self.view.peers_down.clone();
         let mut changed = false;
         for report in reports {
             if let Some(event) = events::report_event(&report, &site, &self.view) {
@@ -357,9 +356,6 @@ impl Control {
         changed |= self.update_quarantine();
         if changed {
             self.republish(&lost);
-        }
-        for peer in &was_down - &self.view.peers_down {
-            self.notify_tunnel_up(&peer);
         }
     }
 

@@ -1,6 +1,6 @@
 //! Shares [`failover::gateway::Gateway`] between the heartbeat, takeover, control and protocol threads, on the workers' clock.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -12,6 +12,7 @@ use bridge_model::types::Name;
 use cluster::inbox::Inbox;
 use cluster::leases::{Command, DataPlane, HeartbeatThread};
 use failover::Host;
+use failover::announce::Stray;
 use failover::claims::{Claim, Received, Run, Source};
 use failover::comparison::Moves;
 use failover::gateway::{DeadlineSlot, Effect, Event, Gateway, NEVER};
@@ -44,6 +45,8 @@ pub struct LeaseKeeper {
     digests: Inbox<FrameDigest>,
     /// Trunk probe reports from the heartbeat thread, for the trunk watch.
     trunk_reports: Inbox<probing::Report>,
+    /// The other gateways' reports of stray frames, for the announcing thread.
+    pub strays: Inbox<Vec<Stray>>,
     /// The heartbeat thread and the control thread.
     threads: OnceLock<(HeartbeatThread, Thread)>,
     takeover: OnceLock<Thread>,
@@ -75,6 +78,7 @@ impl LeaseKeeper {
             ticks_per_second,
             digests: Inbox::default(),
             trunk_reports: Inbox::default(),
+            strays: Inbox::default(),
             threads: OnceLock::new(),
             takeover: OnceLock::new(),
             outgoing: Inbox::default(),
@@ -229,6 +233,15 @@ impl LeaseKeeper {
         }
     }
 
+    /// Tells those of `hosts` that are members of the frames that have gone astray to this host.
+    pub fn report_strays(&self, hosts: &BTreeSet<&Name>, strays: Vec<Stray>) {
+        let members = self
+            .with_gateway(|gateway| hosts.iter().filter_map(|host| gateway.member(host)).collect());
+        if let Some((heartbeat_thread, _)) = self.threads.get() {
+            heartbeat_thread.send(Command::Strays(members, strays));
+        }
+    }
+
     /// Sends another gateway a sealed claim over the management network, if it is a member.
     pub fn send_claim(&self, host: &Name, payload: Vec<u8>) {
         let member = self.with_gateway(|gateway| gateway.member(host));
@@ -332,6 +345,10 @@ impl DataPlane for Reports {
 
     fn deliver_trunk_report(&mut self, report: probing::Report) {
         self.keeper.trunk_reports.put(report);
+    }
+
+    fn deliver_strays(&mut self, strays: Vec<Stray>) {
+        self.keeper.strays.offer(strays, MAX_OUTGOING);
     }
 
     fn send_underlay(&mut self, to: IpAddr, payload: Vec<u8>) {

@@ -1,5 +1,5 @@
 //! Records of this host's takeovers. The gap is measured on the local clock, from the last sign that the old DF
-//! forwarded until all local workers did. The takeover monitor adds its results later.
+//! forwarded until all local workers did, and had sent the first announcements. The takeover monitor adds its results later.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -29,7 +29,7 @@ pub struct Takeover {
     pub from: Name,
     /// Whether the previous DF failed, as opposed to handing over.
     pub had_failed: bool,
-    /// Upper bound on the time without a forwarder.
+    /// Upper bound on the time for which an end host was out of reach.
     pub gap: Duration,
     /// Wall time of the takeover.
     pub at: WallTime,

@@ -336,6 +336,28 @@ impl<F: Frame> Worker<F> {
         self.egress.forward_slow(io, frame, &out);
     }
 
+    /// Like [`Self::inject`], with a copy for each of several bridge ports.
+    pub fn inject_copies<I: Io<Frame = F>>(
+        &mut self,
+        io: &mut I,
+        fid: Fid,
+        bridge_ports: &[BridgePortId],
+        mark: Mark,
+        frame: F,
+    ) {
+        for bridge_port in bridge_ports.iter().skip(1) {
+            if let Some(copy) = io.copy(&frame) {
+                self.inject(io, fid, *bridge_port, mark, copy);
+            } else {
+                let origin =
+                    Origin { interface: NO_INTERFACE, port: PortSlot::UNATTRIBUTED, now: self.now };
+                self.egress.counters.count_originated();
+                self.egress.count_drop(&frame, DropReason::NoBuffer, origin);
+            }
+        }
+        self.inject(io, fid, bridge_ports.first().copied().unwrap_or(BridgePortId(0)), mark, frame);
+    }
+
     /// Whether no frame is queued in this worker.
     pub fn is_idle(&self) -> bool {
         self.egress.is_empty()

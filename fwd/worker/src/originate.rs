@@ -2,6 +2,7 @@
 
 use crate::frame::MbufFrame;
 use crate::handle::Shared;
+use arrayvec::ArrayVec;
 use bridge_model::types::{BridgePortId, BridgePortRef, Fid, InterfaceId};
 use fwd::ReplayTarget;
 use fwd::counters::PortSlot;
@@ -12,6 +13,8 @@ use wire::tunnel::Mark;
 
 /// Ring capacity: enough for a BFD packet and an ARP request to each of several hundred peers.
 const RING: usize = 1024;
+/// The most bridge ports of one frame in the ring, which bounds the work of an iteration.
+const COPIES: usize = 16;
 
 /// A frame to send.
 #[derive(Debug)]
@@ -24,8 +27,8 @@ pub(crate) enum Originated {
         /// The frame with all its tags.
         frame: MbufFrame,
     },
-    /// Send to a bridge port. The pipeline adds that port's tags or tunnel headers.
-    Inject { fid: Fid, bridge_port: BridgePortId, mark: Mark, frame: MbufFrame },
+    /// Send to each bridge port. The pipeline adds that port's tags or tunnel headers.
+    Inject { fid: Fid, bridge_ports: ArrayVec<BridgePortId, COPIES>, mark: Mark, frame: MbufFrame },
     /// Forward by destination MAC, as if received on a bridge port.
     Relay {
         /// The learning domain and ingress bridge port.
@@ -122,7 +125,26 @@ impl Originator {
         mark: Mark,
         frame: &[u8],
     ) -> Result<(), OriginateError> {
-        self.push(frame, |frame| Originated::Inject { fid, bridge_port, mark, frame })
+        self.inject_copies(fid, &[bridge_port], mark, frame)
+    }
+
+    /// Like [`Self::inject_marked`] for several bridge ports. The worker makes the copies.
+    pub fn inject_copies(
+        &mut self,
+        fid: Fid,
+        bridge_ports: &[BridgePortId],
+        mark: Mark,
+        frame: &[u8],
+    ) -> Result<(), OriginateError> {
+        bridge_ports.chunks(COPIES).try_for_each(|chunk| {
+            let bridge_ports = chunk.iter().copied().collect();
+            self.push(frame, |frame| Originated::Inject { fid, bridge_ports, mark, frame })
+        })
+    }
+
+    /// Returns the number of frames that the worker has yet to take.
+    pub fn waiting(&self) -> usize {
+        RING - self.ring.slots()
     }
 
     /// Queues a frame for forwarding as if it had arrived on a bridge port: see [`fwd::Worker::relay`].

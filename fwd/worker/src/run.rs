@@ -136,8 +136,8 @@ impl Loop {
                 Ok(Originated::Send { interface, port, frame }) => {
                     self.worker.originate(&mut self.io, interface, port, frame);
                 }
-                Ok(Originated::Inject { fid, bridge_port, mark, frame }) => {
-                    self.worker.inject(&mut self.io, fid, bridge_port, mark, frame);
+                Ok(Originated::Inject { fid, bridge_ports, mark, frame }) => {
+                    self.worker.inject_copies(&mut self.io, fid, &bridge_ports, mark, frame);
                 }
                 Ok(Originated::Relay { source, mark, frame }) => {
                     self.worker.relay(&mut self.io, source, mark, frame);

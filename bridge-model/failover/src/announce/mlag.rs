@@ -4,14 +4,12 @@
 //! leaves, even if no VID moves.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use bridge_model::topology::{Lag, Topology};
 use bridge_model::types::Name;
 
 use crate::gateway::Gateway;
 use crate::probing::Cover;
-use crate::timing::Timing;
 use crate::vids::Vids;
 
 /// The part that another host takes in an MLAG.
@@ -51,29 +49,16 @@ impl Service {
 #[derive(Debug, Default)]
 pub struct MlagSiblings {
     services: Services,
-    /// The number and the time of the next round, by gateway bridge.
-    rounds: BTreeMap<Name, (usize, Duration)>,
 }
 
 impl MlagSiblings {
-    /// Records the siblings' services, and returns the VIDs whose MACs are to be announced to external VTEPs now.
-    pub fn follow(&mut self, now: Duration, topology: &Topology, services: Services) -> Vids {
-        for (key, before) in std::mem::replace(&mut self.services, services) {
-            if self.services.get(&key).is_none_or(|service| *service < before) {
-                self.rounds.insert(key.1, (0, now));
-            }
-        }
-        let waits = Timing::of(topology.failover_timers()).announcement_waits();
-        let mut vids = Vids::new();
-        self.rounds.retain(|gateway, (number, due)| {
-            let Some(wait) = waits.get(*number) else { return false };
-            if now >= *due {
-                vids.insert(gateway.clone(), topology.linked_vids(gateway));
-                (*number, *due) = (*number + 1, now + *wait);
-            }
-            true
-        });
-        vids
+    /// Records the siblings' services, and returns the VIDs of the MLAGs that a host [has left](crate::gateway::Event::MlagLeft).
+    pub fn follow(&mut self, topology: &Topology, services: Services) -> Vids {
+        let before = std::mem::replace(&mut self.services, services);
+        let left = before
+            .into_iter()
+            .filter(|(key, was)| self.services.get(key).is_none_or(|is| is < was));
+        left.map(|((_, gateway), _)| (gateway.clone(), topology.linked_vids(&gateway))).collect()
     }
 
     /// Returns each sibling, and whether it serves all the MLAGs that it shares with this host.
@@ -91,29 +76,31 @@ mod tests {
     use super::Service::{Gone, Leaving, Serving};
     use super::*;
 
-    /// Returns the number of rounds after each change of a sibling's service. `None` removes it from the LAG.
-    fn rounds<const N: usize>(steps: [Option<Service>; N]) -> [usize; N] {
+    /// Returns whether each change of a sibling's service is announced. `None` removes it from the LAG.
+    fn announced<const N: usize>(steps: [Option<Service>; N]) -> [bool; N] {
         let topology =
             bridge_model::site::parse("site.yaml", "gatewayBridges: [{name: gw}]").unwrap();
-        let (mut siblings, mut now) = (MlagSiblings::default(), Duration::ZERO);
+        let mut siblings = MlagSiblings::default();
         steps.map(|service| {
             let key = ("gw-b".parse().unwrap(), "gw".parse().unwrap());
             let services: Services = service.map(|service| (key, service)).into_iter().collect();
-            let announces = |_: &u32| {
-                now += Timing::REVIEW;
-                !siblings.follow(now, &topology, services.clone()).is_empty()
-            };
-            (0..500).filter(announces).count()
+            !siblings.follow(&topology, services).is_empty()
         })
     }
 
     #[test]
     fn drain_and_stop_of_a_sibling_are_each_announced_and_its_return_is_not() {
-        assert_eq!(rounds([Gone, Serving, Leaving, Gone, Leaving].map(Some)), [0, 0, 3, 3, 0]);
+        assert_eq!(
+            announced([Gone, Serving, Leaving, Gone, Leaving].map(Some)),
+            [false, false, true, true, false]
+        );
     }
 
     #[test]
     fn crash_and_removal_of_a_sibling_are_announced() {
-        assert_eq!(rounds([Some(Serving), Some(Gone), Some(Serving), None]), [0, 3, 0, 3]);
+        assert_eq!(
+            announced([Some(Serving), Some(Gone), Some(Serving), None]),
+            [false, true, false, true]
+        );
     }
 }

@@ -13,11 +13,9 @@ use bridge_model::topology::LinkKey;
 use bridge_model::types::{BridgePortId, Fid, MacAddr, Name};
 use wire::membership::proxy_queries;
 
-use super::{Site, hosts};
-use crate::gateway::Round;
+use super::{Round, Site, hosts};
 
-/// The number of bridge ports that completes a batch. It is small because the announcements of another takeover wait
-/// behind the batch.
+/// The number of bridge ports that completes a batch.
 const BATCH: usize = 50;
 /// Each bridge port gets an IGMP query and an MLD query.
 const FRAMES_PER_PORT: u32 = 2;
@@ -30,7 +28,7 @@ pub struct Queries {
     /// Oldest first, each domain at most once.
     queue: VecDeque<Fid>,
     queued: BTreeSet<Fid>,
-    /// When the last batch and the announcements will have been sent.
+    /// When the last batch will have been sent.
     busy_until: Duration,
 }
 
@@ -46,10 +44,10 @@ impl Queries {
         proxy_queries(MacAddr::new([0x02, 0x53, 0x4c, a, b, c]))
     }
 
-    /// Queues the domains of the VIDs that a round announces as gained, unless it is late. A domain that is queued
+    /// Queues the domains of the VIDs that this host forwards, if the round follows a move. A domain that is queued
     /// already keeps its position.
     pub fn add(&mut self, site: Site<'_>, round: &Round) {
-        for (gateway, vids) in round.gained.iter().filter(|_| !round.is_late) {
+        for (gateway, vids) in round.forwarded.iter().filter(|_| round.is_watched()) {
             for (_, fid) in site.links(gateway, vids) {
                 if self.queued.insert(fid) {
                     self.queue.push_back(fid);
@@ -58,10 +56,8 @@ impl Queries {
         }
     }
 
-    /// Lets the announcements go first that will have been sent at `end`. Queries would otherwise pile up behind them,
-    /// and delay the next round.
-    pub fn yield_until(&mut self, end: Duration) {
-        self.busy_until = self.busy_until.max(end);
+    pub fn is_empty(&self) -> bool {
+        self.queue.is_empty()
     }
 
     /// Returns the bridge ports to query now, at the pace of announcements. They are selected from the present `site`,
@@ -172,11 +168,11 @@ vlanLinks:
             Site { topology: &self.topology, numbering: &self.numbering, tables: &self.tables }
         }
 
-        /// Returns a round in which gw-a has gained all VIDs of `gw`.
+        /// Returns a round in which gw-a forwards all VIDs of `gw`.
         fn round(&self) -> Round {
             let gateway: Name = "gw".parse().unwrap();
             let vids = self.topology.linked_vids(&gateway);
-            Round { gained: [(gateway, vids)].into(), ..Round::default() }
+            Round { forwarded: [(gateway, vids)].into(), ..Round::default() }
         }
 
         /// Returns the sorted names of the ports that `round` queries.
@@ -207,7 +203,7 @@ vlanLinks:
     #[test]
     fn lost_vids_are_not_queried() {
         let compiled = Compiled::new(SITE);
-        let round = Round { lost: compiled.round().gained, ..Round::default() };
+        let round = Round { elsewhere: compiled.round().forwarded, ..Round::default() };
         assert!(compiled.queried(&round).is_empty());
     }
 
@@ -231,16 +227,6 @@ vlanLinks:
         let sent = Duration::from_millis(10);
         let times = [Duration::ZERO, sent.saturating_sub(Duration::from_nanos(1)), sent, sent * 2];
         assert_eq!(times.map(|now| queries.take_due(now, site).len()), [BATCH, 0, 4, 0]);
-    }
-
-    #[test]
-    fn queries_wait_until_the_announcements_are_sent() {
-        let compiled = Compiled::new(SITE);
-        let (site, mut queries) = (compiled.site(), Queries::new(PACE));
-        queries.yield_until(Duration::from_secs(1));
-        queries.add(site, &compiled.round());
-        let times = [Duration::from_millis(999), Duration::from_secs(1)];
-        assert_eq!(times.map(|now| queries.take_due(now, site).len()), [0, 4]);
     }
 
     #[test]

@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use bridge_model::topology::{StaticKey, Topology};
 
+use super::Schedule;
 use crate::timing::Timing;
 
-/// For each static MAC that has moved, when its next round is due, and the number of that round.
+/// The rounds of each static MAC that has moved.
 #[derive(Debug, Default)]
-pub struct StaticMoves(BTreeMap<StaticKey, (Duration, usize)>);
+pub struct StaticMoves(BTreeMap<StaticKey, Schedule>);
 
 impl StaticMoves {
     /// Records a change of the site. A new static MAC is not announced, because its end host may not be there yet.
@@ -21,7 +22,7 @@ impl StaticMoves {
                 was.zip(is).is_some_and(|(was, is)| (&was.port, was.vid) != (&is.port, is.vid));
             // An announcement has no payload tag.
             if has_moved && key.payload_vid.is_none() {
-                self.0.insert(key.clone(), (now, 0));
+                self.0.insert(key.clone(), Schedule::new(now));
             }
         }
     }
@@ -29,16 +30,13 @@ impl StaticMoves {
     /// Returns the MACs to announce now. There are several rounds, because other hosts drop those before they have the
     /// change.
     pub fn take_due(&mut self, now: Duration, timing: &Timing) -> Vec<StaticKey> {
-        let ([first, second, _], mut due) = (timing.announcement_waits(), Vec::new());
-        let waits = [first, second, timing.late_announcement()];
-        self.0.retain(|key, (at, round)| {
-            if now < *at {
-                return true;
+        let mut due = Vec::new();
+        self.0.retain(|key, schedule| {
+            if now >= schedule.due {
+                due.push(key.clone());
+                schedule.advance(now, timing);
             }
-            due.push(key.clone());
-            let Some(wait) = waits.get(*round) else { return false };
-            (*at, *round) = (now + *wait, *round + 1);
-            true
+            !schedule.only_repeats()
         });
         due
     }

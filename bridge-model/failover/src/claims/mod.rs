@@ -265,17 +265,6 @@ impl Claims {
         segments.map(|one| (one.name.clone(), std::mem::take(&mut one.regained))).collect()
     }
 
-    /// Returns the VIDs that the `running` verdicts forward and the newest ones close.
-    pub(crate) fn closing(&self, running: &Verdicts) -> Vids {
-        let closed = self.segments.iter().map(|(name, segment)| {
-            let old = running.get(name).cloned().unwrap_or_default();
-            let [before, after] =
-                [&old, &segment.verdict].map(|one| segment.open_under(one, &self.site.host));
-            (name.clone(), before.difference(&after))
-        });
-        closed.filter(|(_, vids)| !vids.is_empty()).collect()
-    }
-
     /// Returns the verdicts for the next tables.
     pub(crate) fn issue_verdicts(&mut self) -> Verdicts {
         let issued = self.segments.values_mut().map(|one| (one.name.clone(), one.issue_verdict()));

@@ -1,46 +1,94 @@
-//! Schedules MAC announcements (redundancy rule 6). [`crate::announce`] selects their targets.
+//! Schedules MAC announcements (redundancy rule 6). [`crate::announce`] selects and paces their frames.
 //!
-//! While this host does not forward a VID, switches and VTEPs may learn its MACs elsewhere. So the VID is announced when
-//! it opens, whether the tables, a link or an expired deadline had closed it.
+//! While this host does not forward a VID, switches and VTEPs may learn its MACs elsewhere. So a series of rounds
+//! begins whenever the VID opens, whether the tables, a link or an expired deadline had closed it. One also begins
+//! when it closes, because the next forwarder may not know this host's VMs. A series lasts until stale entries have
+//! aged, so a receiver that misses its beginning is still told.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use bridge_model::types::Name;
+
 use super::{Action, Gateway, Host};
+use crate::announce::{Round, RoundId, Schedule, Scope};
+use crate::timing::Timing;
 use crate::vids::{self, Vids};
 
-/// One round of announcements.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Round {
-    /// VIDs that this host has begun to forward.
-    pub gained: Vids,
-    /// VIDs whose new forwarder may have flushed the MACs of this host's VMs.
-    pub lost: Vids,
-    /// The number of earlier rounds since VIDs last moved.
-    pub number: usize,
-    /// Whether to skip MACs to which a frame has been sent since the first round.
-    pub skips_reached: bool,
-    /// The round follows the watch, for a switch port that discarded the others. It goes only to the trunks.
-    pub is_late: bool,
+/// The rounds that follow one event.
+#[derive(Debug)]
+struct Series {
+    scope: Scope,
+    vids: Vids,
+    schedule: Schedule,
+    /// The round that is being sent.
+    sending: Option<RoundId>,
+    skips_reached: bool,
+}
+
+impl Series {
+    /// Whether the series follows a move, and has sent fewer than so many rounds.
+    fn is_before(&self, round: usize) -> bool {
+        self.scope == Scope::All && self.schedule.number < round
+    }
+
+    fn is_repeat(&self) -> bool {
+        self.scope == Scope::All && self.schedule.only_repeats()
+    }
+
+    fn is_due(&self, now: Duration) -> bool {
+        self.sending.is_none() && now >= self.schedule.due
+    }
 }
 
 /// The period in which workers watch for a takeover and its effects.
 #[derive(Debug, Default)]
-pub(super) struct Watch {
-    next: Round,
-    due: Duration,
+struct Watch {
+    /// If VIDs have moved: the end of the watch, once their quick rounds have been sent.
+    moved_until: Option<Duration>,
     /// The end of the watch for a change that was reported after the last move, and so may lead to another.
     reported_until: Duration,
 }
 
-impl Watch {
-    fn has_moved(&self) -> bool {
-        !self.next.gained.is_empty() || !self.next.lost.is_empty()
+#[derive(Debug, Default)]
+pub(super) struct Announcements {
+    /// The linked VIDs that another gateway could forward.
+    contested: Vids,
+    /// The VIDs that get a series when this host next forwards them.
+    unannounced: Vids,
+    /// The VIDs that were open at the last look.
+    open: Vids,
+    series: Vec<Series>,
+    last_round: RoundId,
+    /// When the last first round after a move had been sent.
+    pub(super) sent_at: Duration,
+    watch: Option<Watch>,
+}
+
+impl Announcements {
+    pub(super) fn new(host: Host<'_>) -> Self {
+        Self { unannounced: contested(host), ..Self::default() }
+    }
+
+    /// Begins a series, which replaces the earlier ones of its scope for these VIDs.
+    fn begin(&mut self, now: Duration, scope: Scope, vids: Vids) {
+        if vids.is_empty() {
+            return;
+        }
+        self.series.retain_mut(|series| {
+            if series.scope == scope {
+                series.vids = vids::without(&series.vids, &vids);
+            }
+            !series.vids.is_empty()
+        });
+        let schedule = Schedule::new(now);
+        self.series.push(Series { scope, vids, schedule, sending: None, skips_reached: false });
     }
 }
 
 /// Returns the linked VIDs that another gateway could forward. A lone gateway has none: its switch floods what it has
 /// forgotten.
-pub(super) fn contested(Host { topology, view }: Host<'_>) -> Vids {
+fn contested(Host { topology, view }: Host<'_>) -> Vids {
     let mut contested = Vids::new();
     for trunk in topology.trunks.values() {
         let (segment, links) = (&trunk.gateway_bridge, topology.links_of_trunk(trunk));
@@ -56,69 +104,79 @@ pub(super) fn contested(Host { topology, view }: Host<'_>) -> Vids {
 }
 
 impl Gateway {
+    /// Returns the VIDs that the newest tables forward at this instant.
+    pub fn forwarded(&self) -> Vids {
+        self.open_vids(|deadline| deadline > self.now)
+    }
+
+    /// Whether VIDs have moved, and the first round of their announcements has not been sent in full.
+    pub fn is_announcing(&self) -> bool {
+        let Announcements { series, unannounced, .. } = &self.announcements;
+        let mut opened = self.forwarded();
+        vids::keep(&mut opened, unannounced);
+        !opened.is_empty() || series.iter().any(|series| series.is_before(1))
+    }
+
     /// Records that frames of these VIDs have not passed between this host and the switch for a while.
     pub(super) fn note_closed(&mut self, closed: &Vids) {
-        vids::add(&mut self.unannounced, closed);
+        vids::add(&mut self.announcements.unannounced, closed);
     }
 
     /// Records the VIDs that the newest tables leave to other gateways.
     pub(super) fn note_published(&mut self, host: Host<'_>) {
-        self.unannounced.retain(|segment, _| host.topology.gateway_bridges.contains_key(segment));
-        self.note_closed(&vids::without(&contested(host), &self.open_vids(|_| true)));
+        let gateways = &host.topology.gateway_bridges;
+        self.announcements.unannounced.retain(|segment, _| gateways.contains_key(segment));
+        self.announcements.contested = contested(host);
+        self.note_closed(&vids::without(&self.announcements.contested, &self.open_vids(|_| true)));
     }
 
-    /// Takes the unannounced VIDs that the newest tables forward now.
-    fn take_opened(&mut self, now: Duration) -> Vids {
-        let mut opened = self.open_vids(|deadline| deadline > now);
-        vids::keep(&mut opened, &self.unannounced);
-        if !opened.is_empty() {
-            self.unannounced = vids::without(&self.unannounced, &opened);
-        }
-        opened
+    /// Begins a series for all VIDs, because the earlier announcements to gateways and VTEPs may have been lost.
+    pub(super) fn note_underlay_returned(&mut self) {
+        self.note_closed(&self.open_vids(|_| true));
+        self.note_moved_elsewhere(&self.announcements.contested.clone());
+    }
+
+    /// Begins a series for those of these VIDs that this host does not forward, as if they had just closed.
+    pub(super) fn note_moved_elsewhere(&mut self, vids: &Vids) {
+        vids::add(&mut self.announcements.open, vids);
+    }
+
+    pub(super) fn note_returned(&mut self, now: Duration, peers: BTreeSet<Name>) {
+        let vids = self.announcements.contested.clone();
+        self.announcements.begin(now, Scope::Peers(peers), vids);
+    }
+
+    pub(super) fn note_mlag_left(&mut self, now: Duration, vids: Vids) {
+        self.announcements.begin(now, Scope::Mlag, vids);
     }
 
     /// Starts the workers' watch for duplicate frames as soon as a change is reported, because the first copy of a
     /// duplicated frame may arrive before any VID opens.
-    pub(super) fn begin_watch(&mut self, now: Duration) -> &mut Watch {
+    pub(super) fn begin_watch(&mut self, now: Duration) {
         self.actions.push(Action::BeginWatch);
         let end = now + self.timing().takeover_watch();
-        let watch = self.watch.get_or_insert_default();
-        watch.reported_until = end;
-        if !watch.has_moved() {
-            watch.due = end;
-        }
-        watch
+        self.announcements.watch.get_or_insert_default().reported_until = end;
     }
 
-    pub(super) fn announce_moved(&mut self, now: Duration, gained: &Vids, lost: &Vids) {
-        if gained.is_empty() && lost.is_empty() {
+    /// Begins a series for the VIDs that have opened or closed, and sends its first round. Workers must run the tables
+    /// that open them.
+    pub(super) fn announce_moves(&mut self, now: Duration) {
+        let open = self.forwarded();
+        let state = &mut self.announcements;
+        let mut moved = vids::without(&state.open, &open);
+        vids::keep(&mut moved, &state.contested);
+        let mut opened = open.clone();
+        vids::keep(&mut opened, &state.unannounced);
+        vids::add(&mut moved, &opened);
+        state.open = open;
+        if moved.is_empty() {
             return;
         }
-        let watch = self.begin_watch(now);
-        vids::add(&mut watch.next.gained, gained);
-        vids::add(&mut watch.next.lost, lost);
-        (watch.next.number, watch.next.skips_reached, watch.due) = (0, false, now);
-        watch.reported_until = now;
-    }
-
-    /// Sends the first announcement round for VIDs that workers already forward. The control thread sends the later
-    /// rounds.
-    pub(super) fn announce_at_once(&mut self, now: Duration) {
-        let gained = self.take_opened(now);
-        if gained.is_empty() {
-            return;
-        }
-        // Count this round only if no other VIDs are pending: those may still be waiting for their tables, and must not
-        // miss a round.
-        let is_alone = !self.watch.as_ref().is_some_and(Watch::has_moved);
-        let [wait, ..] = self.timing().announcement_waits();
-        let skips_reached = self.is_switchover_complete(now);
-        self.announce_moved(now, &gained, &Vids::new());
-        if let Some(watch) = self.watch.as_mut().filter(|_| is_alone) {
-            (watch.next.number, watch.next.skips_reached) = (1, skips_reached);
-            watch.due = now + wait;
-        }
-        self.actions.push(Action::Announce(Round { gained, ..Round::default() }));
+        state.unannounced = vids::without(&state.unannounced, &opened);
+        state.watch = Some(Watch { moved_until: Some(now), reported_until: now });
+        state.begin(now, Scope::All, moved);
+        self.actions.push(Action::BeginWatch);
+        self.send_round(now, |series| series.is_before(1) && series.is_due(now));
     }
 
     pub(super) fn announce(&mut self, now: Duration) {
@@ -126,52 +184,78 @@ impl Gateway {
         if !self.is_quiescent || self.standby.is_opening {
             return;
         }
-        let opened = self.take_opened(now);
-        self.announce_moved(now, &opened, &Vids::new());
-        self.announce_late(now);
-        let Some(mut watch) = self.watch.take_if(|watch| now >= watch.due) else { return };
-        let waits = self.timing().announcement_waits();
-        let Some(wait) = waits.get(watch.next.number).filter(|_| watch.has_moved()) else {
-            return self.end_watch(now, &watch);
-        };
-        // Do not announce VIDs that another host forwards by now: that would attract their traffic again.
-        vids::keep(&mut watch.next.gained, &self.open_vids(|deadline| deadline > now));
-        self.actions.push(Action::Announce(watch.next.clone()));
-        // Skip no MACs until the switchover is complete: while other hosts still send to the old forwarder, the frames
-        // that it relays make the switch relearn their MACs on its trunk.
-        watch.next.skips_reached = self.is_switchover_complete(now);
-        (watch.next.number, watch.due) = (watch.next.number + 1, now + *wait);
-        self.watch = Some(watch);
+        self.announce_moves(now);
+        while let Some(due) = self.announcements.series.iter().find(|series| series.is_due(now)) {
+            // Each round reads the whole MAC table, so repeats that are almost due join this one.
+            let soon = if due.is_repeat() { now + Timing::FIRST_REPEAT } else { now };
+            let (scope, is_repeat, number) =
+                (due.scope.clone(), due.is_repeat(), due.schedule.number);
+            self.send_round(now, |series| {
+                let is_alike = series.schedule.number == number || is_repeat && series.is_repeat();
+                series.scope == scope && is_alike && series.is_due(soon)
+            });
+        }
+        self.report_takeovers();
+        self.end_watch(now);
     }
 
-    fn announce_late(&mut self, now: Duration) {
-        let due = self.late_rounds.iter().take_while(|(due, _)| now >= *due).count();
-        if due == 0 {
-            return;
+    /// Sends one round for the series that satisfy `test`.
+    fn send_round(&mut self, now: Duration, test: impl Fn(&Series) -> bool) {
+        // Skip no MACs until the switchover is complete: while other hosts still send to the old forwarder, the frames
+        // that it relays make the switch relearn their MACs on its trunk.
+        let (is_complete, open) = (self.is_switchover_complete(now), self.forwarded());
+        let state = &mut self.announcements;
+        state.last_round.0 += 1;
+        let mut round = Round { id: state.last_round, skips_reached: true, ..Round::default() };
+        for series in state.series.iter_mut().filter(|series| test(series)) {
+            (round.scope, round.number) = (series.scope.clone(), series.schedule.number);
+            round.skips_reached &= std::mem::replace(&mut series.skips_reached, is_complete);
+            vids::add(&mut round.forwarded, &series.vids);
+            series.sending = Some(round.id);
         }
-        let mut gained = Vids::new();
-        self.late_rounds.drain(..due).for_each(|(_, vids)| vids::add(&mut gained, &vids));
-        vids::keep(&mut gained, &self.open_vids(|deadline| deadline > now));
-        self.actions.push(Action::Announce(Round { gained, is_late: true, ..Round::default() }));
+        if round.scope != Scope::Mlag {
+            round.elsewhere = vids::without(&round.forwarded, &open);
+            vids::keep(&mut round.forwarded, &open);
+        }
+        self.actions.push(Action::Announce(round));
+    }
+
+    /// Schedules the round that follows one which has been sent.
+    pub(super) fn note_announced(&mut self, now: Duration, id: RoundId) {
+        let (timing, state) = (self.timing(), &mut self.announcements);
+        state.series.retain_mut(|series| {
+            if series.sending.take_if(|sending| *sending == id).is_none() {
+                return true;
+            }
+            if series.is_before(1) {
+                state.sent_at = now;
+            }
+            if let Some(watch) =
+                state.watch.as_mut().filter(|_| series.is_before(Schedule::QUICK_ROUNDS))
+            {
+                watch.moved_until = Some(now + timing.announcement_watch());
+            }
+            series.schedule.advance(now, &timing);
+            // A peer that is known to be back needs no repeats.
+            let is_for_peers = matches!(series.scope, Scope::Peers(_));
+            !(series.schedule.is_over() || is_for_peers && series.schedule.only_repeats())
+        });
+        self.report_takeovers();
     }
 
     /// Concludes the takeover records, and starts a new watch if a later change still needs one. Without it, MAC sync
     /// would delete the MACs that the old forwarder withdraws.
-    fn end_watch(&mut self, now: Duration, &Watch { ref next, reported_until, .. }: &Watch) {
+    fn end_watch(&mut self, now: Duration) {
+        let Announcements { series, watch, .. } = &mut self.announcements;
+        let is_over = |watch: &mut Watch| {
+            now >= watch.moved_until.unwrap_or(watch.reported_until)
+                && !series.iter().any(|series| series.is_before(Schedule::QUICK_ROUNDS))
+        };
+        let Some(Watch { reported_until, .. }) = watch.take_if(is_over) else { return };
         self.actions.push(Action::EndWatch);
-        if !next.gained.is_empty() {
-            let due = now + self.timing().late_announcement();
-            self.late_rounds.push((due, next.gained.clone()));
-        }
         if now < reported_until {
             self.actions.push(Action::BeginWatch);
-            self.watch = Some(Watch { due: reported_until, reported_until, ..Watch::default() });
-        }
-    }
-
-    pub(super) fn allow_for_sending(&mut self, time: Duration) {
-        if let Some(watch) = &mut self.watch {
-            watch.due += time;
+            *watch = Some(Watch { moved_until: None, reported_until });
         }
     }
 }

@@ -14,7 +14,6 @@ use super::Gateway;
 use crate::host::{Host, is_connected};
 use crate::member::Order;
 use crate::timing::Timing;
-use crate::vids::Vids;
 
 /// The most that one pause between two checks of the underlay adds to its silence. A stalled host asks nothing, so it
 /// cannot miss an answer.
@@ -214,10 +213,7 @@ impl Gateway {
             self.order_unusable();
         }
         if self.uplink.works() && !had_underlay && self.claims.has_siblings() {
-            // Announcements to gateways and VTEPs were lost meanwhile, and without BFD no tunnel comes up to repeat them.
-            let elsewhere = self.unannounced.clone();
-            self.note_closed(&self.open_vids(|_| true));
-            self.announce_moved(now, &Vids::new(), &elsewhere);
+            self.note_underlay_returned();
         }
         Isolation { step_back, hold }
     }

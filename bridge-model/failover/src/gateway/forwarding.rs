@@ -82,20 +82,13 @@ impl Gateway {
             || passed_over.contains(&self.host)
             || !self.knows_assignments && self.restart_needs_lease;
         self.restart_needs_lease = needs_lease;
-        let lost = running.zip(leases.as_ref()).filter(|(old, new)| self.was_fenced(old, new));
-        let replaced = lost.filter(|(old, new)| !vids::without(&old.open, &new.open).is_empty());
+        let fence = running.zip(leases.as_ref()).filter(|(old, new)| self.was_fenced(old, new));
+        let replaced = fence.filter(|(old, new)| !vids::without(&old.open, &new.open).is_empty());
         let gateways = replaced.into_iter().flat_map(|_| trunk_hosts(topology));
         let successors = gateways.filter(|host| **host != self.host).cloned().collect();
-        let lost = lost.map(|(_, new)| vids::of_groups(&new.assignments, |_, _| true));
-        let mut lost = lost.unwrap_or_default();
         let [before, after] =
             [&view.verdicts, &verdicts].map(|one| self.adopted_elsewhere(one.as_ref()));
-        vids::add(&mut lost, &vids::without(&after, &before));
-        // A VID may also return to the host that is entitled to it, which adopts nothing.
-        if let Some(running) = &view.verdicts {
-            vids::add(&mut lost, &self.claims.closing(running));
-        }
-        self.announce_moved(now, &Vids::new(), &lost);
+        self.note_moved_elsewhere(&vids::without(&after, &before));
         Some(Change { leases, passed_over, verdicts, fenced, successors, needs_lease })
     }
 
@@ -113,14 +106,12 @@ impl Gateway {
         adopted
     }
 
-    /// Whether other hosts may have flushed the MACs of this host's VMs because this host was fenced. The end of a
-    /// fence counts too, because only then do they relearn the MACs. A missed assignment generation, or VIDs lost along
-    /// with the leases, also count, because the host may never learn of its fence.
+    /// Whether this host has been fenced, or its fence has ended. A missed assignment generation, or leases that had
+    /// all expired, also count, because the host may never learn of its fence.
     fn was_fenced(&self, old: &Leases, new: &Leases) -> bool {
         let has_missed_one = new.assignments.generation() > old.assignments.generation().next();
-        let is_replaced = self.had_lost_leases && !vids::without(&old.open, &new.open).is_empty();
         has_missed_one
-            || is_replaced
+            || self.had_lost_leases
             || old.fenced.contains(&self.host) != new.fenced.contains(&self.host)
     }
 

@@ -35,6 +35,7 @@ use bridge_model::compile::{FailedOver, LeaseId, Leases};
 use bridge_model::replicated::NodeId;
 use bridge_model::types::{Epoch, Name};
 
+use crate::announce::{Round, RoundId};
 use crate::claims::{Claims, Run, Setting};
 use crate::comparison::Moves;
 use crate::host::{Faults, Host};
@@ -46,7 +47,6 @@ use crate::vids::Vids;
 
 use self::deadlines::TrunkRows;
 
-pub use announcements::Round;
 pub use deadlines::{DeadlineSlot, NEVER};
 pub use eligibility::{Isolation, LagHold, Peer, StepBack, Underlay};
 pub use forwarding::Change;
@@ -67,8 +67,10 @@ pub enum Event<'a> {
     Publishing(Epoch, Host<'a>),
     /// A link has gone down or come up.
     Links(Host<'a>),
-    /// The tunnel to a gateway that [may forward these VIDs](crate::announce::vids_of_peer) is up again.
-    TunnelUp(Vids),
+    /// These hosts and external VTEPs are reached again, and may have missed announcements.
+    Returned(BTreeSet<Name>),
+    /// Another host has [left the MLAG](crate::announce::MlagSiblings) of these VIDs.
+    MlagLeft(Vids),
     /// The newest tables forward these VIDs on a different trunk, or on one whose frames did not reach the switch
     /// before.
     Rerouted(Vids),
@@ -76,8 +78,8 @@ pub enum Event<'a> {
     TrunkFaults(Faults),
     /// The [comparison](crate::comparison) with the siblings' peers asks for these moves now.
     Compared(Moves),
-    /// The last announcement round takes this long to send.
-    Announced(Duration),
+    /// A round of announcements [has been sent](crate::announce::Announcer::take_sent).
+    Announced(RoundId),
     /// The switchover relay has received these frames and has not forwarded them.
     NotForwarded(Vec<Unforwarded>),
     /// A setting of the claims has changed.
@@ -177,8 +179,6 @@ pub struct Gateway {
     rows: BTreeMap<Epoch, Vec<TrunkRows>>,
     /// The deadlines that the workers have.
     slots: BTreeMap<DeadlineSlot, Duration>,
-    /// The VIDs whose MACs are announced when this host next forwards them.
-    unannounced: Vids,
     /// Members that were fenced in the current generation.
     fenced: BTreeSet<NodeId>,
     /// Members that were fenced since the last compile.
@@ -198,9 +198,9 @@ pub struct Gateway {
     /// VLAN groups gained from another host that workers do not forward yet, with the time when that host was last
     /// heard.
     successions: BTreeMap<LeaseId, (Succession, Duration)>,
-    watch: Option<announcements::Watch>,
-    /// When each [late round](Round::is_late) is due, and its VIDs.
-    late_rounds: Vec<(Duration, Vids)>,
+    /// The takeovers that wait for their first announcements, each with the time when the workers began to forward.
+    taken_over: Vec<(Takeover, Duration)>,
+    announcements: announcements::Announcements,
     /// Actions that arise on another thread wait here for the next [`Work`].
     actions: Vec<Action>,
     effects: Vec<Effect>,
@@ -234,7 +234,6 @@ impl Gateway {
             had_lost_leases: false,
             rows: BTreeMap::new(),
             slots: BTreeMap::new(),
-            unannounced: announcements::contested(host),
             fenced: BTreeSet::new(),
             newly_fenced: BTreeSet::new(),
             unusable: BTreeSet::new(),
@@ -246,8 +245,8 @@ impl Gateway {
             is_switchover_disturbed: false,
             stopping: None,
             successions: BTreeMap::new(),
-            watch: None,
-            late_rounds: Vec::new(),
+            taken_over: Vec::new(),
+            announcements: announcements::Announcements::new(host),
             actions: Vec::new(),
             effects: Vec::new(),
         }
@@ -297,7 +296,8 @@ impl Gateway {
                 self.report_unusable(host);
             }
             Event::Links(host) => self.report_unusable(host),
-            Event::TunnelUp(vids) => self.announce_moved(now, &Vids::new(), &vids),
+            Event::Returned(peers) => self.note_returned(now, peers),
+            Event::MlagLeft(vids) => self.note_mlag_left(now, vids),
             Event::Rerouted(vids) => self.note_closed(&vids),
             Event::TrunkFaults(faults) => {
                 (self.trunk_faults, self.trunk_faults_at) = (faults, now);
@@ -309,7 +309,7 @@ impl Gateway {
                     self.claims.invalidate();
                 }
             }
-            Event::Announced(time) => self.allow_for_sending(time),
+            Event::Announced(id) => self.note_announced(now, id),
             Event::NotForwarded(frames) => self.send_digests(&frames),
             Event::Set(setting) => self.claims.set(now, setting),
         }

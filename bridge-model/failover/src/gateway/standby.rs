@@ -239,7 +239,7 @@ impl Gateway {
     fn finish_takeover(&mut self, now: Duration) {
         let Some(compiled) = &self.standby.leases else { return };
         let running = self.standby.widened(Some(compiled)).unwrap_or_else(|| compiled.clone());
-        self.announce_at_once(now);
+        self.announce_moves(now);
         self.record_takeovers(now, &running);
     }
 }

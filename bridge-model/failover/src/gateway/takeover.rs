@@ -1,5 +1,5 @@
 //! Measures the gap of a takeover: from the last evidence that the old forwarder passed frames until this host's workers
-//! forward the VID.
+//! forward the VID and have announced its MACs.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use bridge_model::compile::Leases;
 use bridge_model::topology::{Topology, VlanSet};
 use bridge_model::types::Name;
 
-use super::{Action, Gateway};
+use super::{Action, Effect, Gateway};
 use crate::lease::Succession;
 
 /// VIDs that this host has taken over.
@@ -21,7 +21,7 @@ pub struct Takeover {
     pub from: Name,
     /// True for a fail-over, false for a switchover.
     pub had_failed: bool,
-    /// Upper bound on the time for which the VIDs passed no frames.
+    /// Upper bound on the time for which an end host in the VIDs was out of reach, even a silent one.
     pub gap: Duration,
 }
 
@@ -80,8 +80,20 @@ impl Gateway {
                 let lost = self.frames_lost_since(gateway, &from).filter(|_| had_failed);
                 let gap = now.saturating_sub(lost.map_or(last_sign, |lost| lost.min(last_sign)));
                 let takeover = Takeover { gateway: gateway.clone(), vids, from, had_failed, gap };
-                self.actions.push(Action::TookOver(Box::new(takeover)));
+                self.taken_over.push((takeover, now));
             }
         }
+    }
+
+    /// Reports the takeovers whose first announcements have been sent.
+    pub(super) fn report_takeovers(&mut self) {
+        if self.taken_over.is_empty() || self.is_announcing() {
+            return;
+        }
+        for (mut takeover, since) in self.taken_over.drain(..) {
+            takeover.gap += self.announcements.sent_at.saturating_sub(since);
+            self.actions.push(Action::TookOver(Box::new(takeover)));
+        }
+        self.effects.push(Effect::Wake);
     }
 }

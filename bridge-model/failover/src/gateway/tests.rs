@@ -1,3 +1,4 @@
+mod announcements;
 mod siblings;
 
 use bridge_model::assignment::{Arbiters, Assignment, DfPair, DfTable, Incarnation};
@@ -170,11 +171,22 @@ impl Bench {
     /// Lets the workers run the newest tables, and returns the VIDs whose announcements begin.
     fn announced(&mut self) -> Vids {
         self.run();
-        self.gateway.watch = None;
-        match self.control(NOW, Step::Announce).pop() {
-            Some(Action::Announce(round)) => round.gained,
-            _ => Vids::new(),
+        let rounds = self.announce(NOW).into_iter().filter_map(|action| match action {
+            Action::Announce(round) => Some(round.forwarded),
+            _ => None,
+        });
+        rounds.last().unwrap_or_default()
+    }
+
+    /// Runs the step of announcements, and sends its rounds at once.
+    fn announce(&mut self, now: Duration) -> Vec<Action> {
+        let actions = self.control(now, Step::Announce);
+        for action in &actions {
+            if let Action::Announce(round) = action {
+                self.gateway.handle(now, Event::Announced(round.id));
+            }
         }
+        actions
     }
 
     fn run(&mut self) -> Vec<Action> {
@@ -251,7 +263,7 @@ fn change_reported_during_announcements_is_watched_for_the_full_time() {
         if now == reported {
             bench.gateway.begin_watch(now);
         }
-        let actions = bench.control(now, Step::Announce);
+        let actions = bench.announce(now);
         ends.extend((actions.last() == Some(&Action::EndWatch)).then_some(now));
     }
 
@@ -273,7 +285,7 @@ fn case_63_backup_with_lease_and_empty_queues_takes_over_without_compile() {
 
     assert_eq!(bench.deadline(), NOW + LEASE / 2);
     assert_eq!(bench.in_force, Some(FailedOver { taken: only(20), ..FailedOver::default() }));
-    let round = Round { gained: only(20), ..Round::default() };
+    let round = Round { id: RoundId(2), forwarded: only(20), ..Round::default() };
     assert!(bench.stand_by(true).contains(&Action::Announce(round)));
     assert!(!bench.gateway.is_failing_over());
 }
@@ -463,34 +475,26 @@ fn takeover_is_reported_once_if_next_assignment_arrives_before_tables_are_compil
     bench.set_lease(20, LEASE);
     bench.compile();
 
-    let mut reported = || {
+    bench.publish();
+    bench.run();
+    let reported = |actions: Vec<Action>| {
         let describe = |action| match action {
             Action::TookOver(one) => {
                 Some(format!("{} from {} in {:?}", one.vids, one.from, one.gap))
             }
             _ => None,
         };
-        bench.run().into_iter().filter_map(describe).collect::<Vec<_>>()
+        actions.into_iter().filter_map(describe).collect::<Vec<_>>()
     };
-    assert_eq!(reported(), ["20 from gw-b in 20ms"]);
-    assert!(reported().is_empty());
-}
+    assert!(
+        reported(bench.control(NOW, Step::Announce)).is_empty(),
+        "the gap lasts while MACs are announced"
+    );
+    assert!(bench.gateway.is_announcing());
 
-#[test]
-fn r6_late_round_covers_only_vlans_that_are_still_forwarded() {
-    for (lease, expected) in [(60, only(10)), (3, Vids::new())] {
-        let mut bench = Bench::leased();
-        bench.set_lease(10, Duration::from_secs(lease));
-        bench.publish();
-        bench.run();
-
-        let times = (0..300).map(|steps| NOW + Duration::from_millis(100) * steps);
-        let actions = times.flat_map(|now| bench.control(now, Step::Announce));
-        let late: Vec<_> = actions.skip_while(|one| *one != Action::EndWatch).skip(1).collect();
-
-        let round = Round { gained: expected, is_late: true, ..Round::default() };
-        assert_eq!(late, [Action::Announce(round)]);
-    }
+    bench.gateway.handle(NOW + LEASE / 2, Event::Announced(RoundId(1)));
+    assert_eq!(reported(bench.run()), ["20 from gw-b in 30ms"]);
+    assert!(reported(bench.run()).is_empty());
 }
 
 #[test]

@@ -1,59 +1,88 @@
 //! Sends the rounds of announcements that a gateway asks for.
 
-use std::time::Duration;
-
-use bridge_model::types::MacAddr;
-use failover::announce::{Audience, MacSide, Plan, RecentMac, Site};
-use failover::gateway::{Event, Round};
+use bridge_model::types::{BridgePortId, Fid, IndividualMac, MacAddr};
+use failover::announce::{KnownMac, KnownMacs, MacSide, Place, Present, Round, Site};
+use failover::gateway::Event;
 
 use crate::data_plane::DataPlane;
 use crate::process::{Io, Output};
 use crate::site::VOTERS;
 use crate::traffic::{self, BROADCAST, Frame};
-use crate::workers::{Image, Mark};
+use crate::workers::{Image, Mark, Workers};
+
+/// The address of a simulated MAC.
+pub(crate) fn address(mac: u8) -> IndividualMac {
+    MacAddr::new([2, 0, 0, 0, 0, mac]).try_into().unwrap()
+}
+
+fn short(mac: IndividualMac) -> u8 {
+    mac.get().octets()[5]
+}
+
+/// Looks a MAC up. Entries on retired bridge ports do not count.
+fn port_of(workers: &Workers, image: &Image, fid: Fid, mac: u8) -> Option<BridgePortId> {
+    workers
+        .macs
+        .get(&(fid, mac))
+        .copied()
+        .filter(|port| image.numbering.locate(fid, *port).is_some())
+}
 
 impl DataPlane {
     pub(crate) fn announce(&mut self, io: &mut Io<'_>, round: &Round) {
         io.outputs.push(Output::Note(format!("announces {round:?}")));
-        let Image { tables, numbering, fids, .. } = &*self.published;
-        let plan = Plan::new(Site { topology: &self.topology, numbering, tables }, round);
-        let mut audiences = Vec::new();
+        let macs = self.known_macs();
+        let Image { tables, numbering, .. } = &*self.published;
+        let (site, reached) =
+            (Site { topology: &self.topology, numbering, tables }, &mut self.workers.reached);
+        self.announcer.add(site, round, &macs, |fid, mac| {
+            if round.number == 0 {
+                reached.remove(&(fid, short(mac)));
+            }
+            reached.contains(&(fid, short(mac)))
+        });
+        self.send_announcements(io);
+    }
+
+    fn known_macs(&self) -> KnownMacs {
+        let mut macs = KnownMacs::new();
+        let mut add = |fid: Fid, mac, place| {
+            macs.entry(fid).or_default().push(KnownMac { mac: address(mac), place })
+        };
         for (&(fid, mac), &port) in &self.workers.macs {
-            let both = [plan.for_gained(fid, port), plan.for_lost(fid, port)];
-            audiences.extend(both.into_iter().flatten().map(|audience| (fid, mac, audience)));
-        }
-        for mac in traffic::vms(VOTERS).filter(|_| self.has_recent_macs) {
-            for bridge in self.topology.bridges.keys().cloned() {
-                let address = MacAddr::from_u64(mac.into()).try_into().unwrap();
-                let recent = RecentMac {
-                    bridge,
-                    mac: address,
-                    side: MacSide::Overlay,
-                    expires: Duration::MAX,
-                };
-                let is_new = |fid| audiences.iter().all(|one| (one.0, one.1) != (fid, mac));
-                let found = plan.for_recent(&recent).filter(|(fid, _)| is_new(*fid));
-                audiences.extend(found.map(|(fid, audience)| (fid, mac, audience)));
+            if port_of(&self.workers, &self.published, fid, mac).is_some() {
+                add(fid, mac, Place::Port(port));
             }
         }
-        let mut frames = 0;
-        for (fid, mac, audience) in audiences {
-            let Some(vlan) = fids.iter().position(|one| *one == Some(fid)) else { continue };
-            let is_reached = round.number > 0 && self.workers.reached.contains(&(fid, mac));
-            let Some(ports) = audience.in_round(round, is_reached) else { continue };
-            if matches!(audience, Audience::Fabric(_)) && !is_reached && !round.is_late {
-                self.workers.reached.remove(&(fid, mac));
+        for fid in self.published.fids.into_iter().flatten().filter(|_| self.has_recent_macs) {
+            for mac in traffic::vms(VOTERS)
+                .filter(|mac| port_of(&self.workers, &self.published, fid, *mac).is_none())
+            {
+                add(fid, mac, Place::Recent(MacSide::Overlay));
             }
-            let frame = Frame { vlan, source: mac, destination: BROADCAST, number: 0 };
-            let mark = Mark {
-                is_redirected: matches!(audience, Audience::Gateways(_)),
-                ..Mark::default()
-            };
-            for to in ports {
-                self.workers.inject(io, fid, *to, mark, frame);
-            }
-            frames += ports.len();
         }
-        self.handle(io, Event::Announced(Duration::from_micros(100 * frames as u64)));
+        macs
+    }
+
+    /// Sends the frames that are due. The simulation has so few MACs that it does not pace them.
+    pub(crate) fn send_announcements(&mut self, io: &mut Io<'_>) {
+        let forwarded = self.gateway.at(io.own).forwarded();
+        let Image { tables, numbering, fids, .. } = &*self.published;
+        let present = Present {
+            site: Site { topology: &self.topology, numbering, tables },
+            forwarded: &forwarded,
+            port_of: &|fid, mac| port_of(&self.workers, &self.published, fid, short(mac)),
+        };
+        for rarp in self.announcer.take_due(io.own, usize::MAX, present) {
+            let Some(vlan) = fids.iter().position(|one| *one == Some(rarp.fid)) else { continue };
+            let frame = Frame { vlan, source: short(rarp.mac), destination: BROADCAST, number: 0 };
+            let mark = Mark { is_redirected: rarp.is_tentative, ..Mark::default() };
+            for to in &*rarp.to {
+                self.workers.inject(io, rarp.fid, *to, mark, frame);
+            }
+        }
+        for id in self.announcer.take_sent() {
+            self.handle(io, Event::Announced(id));
+        }
     }
 }

@@ -12,7 +12,7 @@ use bridge_model::replicated::Replicated;
 use bridge_model::topology::Topology;
 use bridge_model::types::{BridgePortRef, Epoch, InterfaceId, MacAddr, Name};
 use failover::Host;
-use failover::announce::vids_of_peer;
+use failover::announce::Announcer;
 use failover::claims::{Run, Setting};
 use failover::gateway::{
     self, Action, Change, Effect, Event, Gateway, LagHold, Peer, Progress, Underlay, Work,
@@ -39,6 +39,7 @@ pub(crate) struct DataPlane {
     pub(crate) view: HostView,
     pub(crate) claims: ClaimsThread,
     pub(crate) relay: Relay,
+    pub(crate) announcer: Announcer,
     pub(crate) workers: Workers,
     pub(crate) watch: TrunkWatch,
     /// The newest image as compiled, without standby entries applied.
@@ -114,6 +115,7 @@ impl DataPlane {
             topology,
             view,
             relay: Relay::default(),
+            announcer: Announcer::new(Duration::ZERO),
             workers,
             published,
             publications: 0,
@@ -425,7 +427,7 @@ impl DataPlane {
         let steps = self.relay.configure(io.own, (epoch, &self.published.tables.switchovers));
         self.carry(io, steps);
         for peer in std::mem::take(&mut self.tunnels_up) {
-            self.handle_with_host(io, |host| Event::TunnelUp(vids_of_peer(host, &peer)));
+            self.handle(io, Event::Returned([peer].into()));
         }
         self.wake(io, 10);
     }

@@ -92,6 +92,7 @@ pub(super) async fn drain(
     let mut notes = Vec::from_iter(warning);
     if is_quiet {
         notes.extend(await_successors(backend, &moved, deadline).await);
+        notes.extend(await_announcements(backend, name, deadline).await);
     }
     if member.role == MemberRole::Host {
         notes.push(format!("{name} is not a gateway, so there is nothing to drain; its access ports keep forwarding"));
@@ -166,6 +167,27 @@ async fn await_successors(
         if Instant::now() >= deadline {
             let vlans = format_vlans(&coverage.vlans(is_stopped));
             return Some(format!("no other gateway passes {vlans} yet: {}", first.cause()));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Waits until the other hosts have sent their first announcements. Returns a note if one has not by the `deadline`.
+async fn await_announcements(
+    backend: &dyn Backend,
+    drained: &Name,
+    deadline: Instant,
+) -> Option<String> {
+    loop {
+        let heard = backend.reports().into_iter().filter(|(_, heard)| heard.age < SILENCE);
+        let own = (backend.options().name.clone(), backend.own_report());
+        let mut reports = heard.map(|(host, heard)| (host, heard.report)).chain([own]);
+        let (host, _) = reports.find(|(host, report)| report.is_announcing && host != drained)?;
+        if Instant::now() >= deadline {
+            return Some(format!(
+                "{host} still announces MACs: leave {drained} running until `sluice events` shows the takeover, so \
+                 that silent end hosts stay reachable"
+            ));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }

@@ -16,10 +16,10 @@ use crate::host::{FaultKind, ReceivedReport, Report};
 impl Shared {
     pub(crate) fn set_report(&self, report: Report) {
         let before = std::mem::replace(&mut *self.report.lock(), report.clone());
-        // Report a change of the forwarded VLAN count, the takeovers or the resignations at once, because a drain or
-        // drill may be waiting for it.
-        if (before.forwarded, before.takeovers, before.resigned)
-            != (report.forwarded, report.takeovers, report.resigned)
+        // Report a change of the forwarded VLAN count, the takeovers, the resignations or the announcing at once,
+        // because a drain or drill may be waiting for it.
+        if (before.forwarded, before.takeovers, before.resigned, before.is_announcing)
+            != (report.forwarded, report.takeovers, report.resigned, report.is_announcing)
         {
             self.announce();
         }

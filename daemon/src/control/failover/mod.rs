@@ -2,28 +2,31 @@
 
 mod announcements;
 mod mlag;
+mod monitor;
+mod strays;
 mod takeover;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 
-use bridge_model::compile::Leases;
-use bridge_model::topology::{Kind, VlanSet};
+use bridge_model::compile::{BridgePortRoute, Leases};
+use bridge_model::topology::{Kind, StaticKey, VlanSet};
 use bridge_model::types::Name;
 use failover::Host;
-use failover::announce::{MlagSiblings, StaticMoves, TrunkMoves, TrunkVids, vids_of_peer};
+use failover::announce::{MlagSiblings, StaticMoves, TrunkMoves, TrunkVids};
 use failover::gateway::{self, Action, Change, Event, Gateway, Step, Work};
 use fwd_worker::WorkerHandle;
 
-use self::announcements::Announcer;
+use self::announcements::Announcements;
+use self::monitor::Monitor;
 pub(super) use self::takeover::Images;
 use self::takeover::{Common, Marks};
 use super::publisher::Publisher;
 use super::{Control, events};
 use crate::drivers::claims::ClaimsThread;
 use crate::drivers::failover::LeaseKeeper;
-use crate::drivers::protocols::ProtocolHandle;
+use crate::drivers::protocols::{Content, ProtocolHandle};
 use crate::state::takeovers::Takeover;
 use crate::state::{Shared, SiteView};
 
@@ -41,19 +44,22 @@ pub(super) struct FailoverDriver {
 }
 
 impl FailoverDriver {
-    /// Starts the takeover thread and the claims thread.
+    /// Starts the threads for takeovers, announcements and claims.
     pub(super) fn start(
         shared: &Arc<Shared>,
         keeper: Arc<LeaseKeeper>,
         publisher: &Publisher,
         protocol: &ProtocolHandle,
     ) -> std::io::Result<Self> {
+        let monitor = Arc::new(Monitor::new(shared));
+        let announcements = Announcements::spawn(shared, &keeper, &monitor, protocol)?;
         let common = Arc::new(Common {
             shared: Arc::clone(shared),
             keeper: Arc::clone(&keeper),
             images: publisher.images(),
             workers: publisher.workers().iter().map(WorkerHandle::monitor).collect(),
-            announcer: Announcer::new(Arc::clone(shared), protocol),
+            announcements,
+            monitor,
             is_stopping: AtomicBool::new(false),
         });
         let takeover = Some(takeover::spawn(Arc::clone(&common))?);
@@ -70,9 +76,10 @@ impl FailoverDriver {
         })
     }
 
-    /// Stops the takeover thread and the claims thread.
+    /// Stops those threads.
     pub(super) fn stop(&mut self) {
         self.claims = None;
+        self.common.announcements.stop();
         self.common.is_stopping.store(true, Ordering::Release);
         if let Some(takeover) = self.takeover.take() {
             takeover.thread().unpark();
@@ -121,12 +128,6 @@ impl Control {
         self.execute(self.failover.keeper.enter(|gateway, now| gateway.control(now, step)));
     }
 
-    pub(super) fn notify_tunnel_up(&self, peer: &Name) {
-        let site = self.shared.site();
-        let vids = vids_of_peer(Host { topology: &site.topology, view: &self.view }, peer);
-        self.failover.keeper.handle(Event::TunnelUp(vids));
-    }
-
     /// Notifies the fail-over state machine of the VIDs that new tables move between this host's trunks, and notes the
     /// static MACs that they move.
     pub(super) fn notify_moves(&mut self, before: &SiteView, after: &SiteView) {
@@ -143,11 +144,24 @@ impl Control {
         if self.publisher.is_quiesced() {
             let timing = self.failover.keeper.timing();
             let moved = self.failover.static_moves.take_due(self.shared.now(), &timing);
-            self.failover.common.announcer.announce_static(&moved);
+            self.announce_static(&moved);
         }
         self.follow_mlag_siblings();
-        self.failover.common.announcer.send_backlog();
-        self.failover.common.announcer.send_queries();
+    }
+
+    /// Floods a RARP frame for each of these static MACs that is behind a port of this host, as its end host would.
+    fn announce_static(&self, macs: &[StaticKey]) {
+        if macs.is_empty() {
+            return;
+        }
+        let (site, learning) = (self.shared.site(), self.shared.learning.lock());
+        let frames = macs.iter().filter_map(|key| {
+            let fid = site.numbering.fid_of_bridge(&key.bridge, None)?;
+            let port = learning.learner.get(fid, key.mac)?.bridge_port;
+            let is_here = matches!(site.route(fid, port)?, BridgePortRoute::Port { .. });
+            is_here.then(|| (fid, port, Content::RarpFrom(key.mac.get())))
+        });
+        self.protocol.announcer()(frames.collect());
     }
 
     fn step(&mut self, step: Step<'_>) {
@@ -208,11 +222,9 @@ impl Common {
         match action {
             Action::MarkQueues => *marks = Some(Marks::new(&self.workers)),
             Action::TookOver(takeover) => self.record(*takeover),
-            Action::BeginWatch => self.announcer.start_monitor(&self.keeper),
-            Action::Announce(round) => {
-                self.keeper.handle(Event::Announced(self.announcer.announce(&round)));
-            }
-            Action::EndWatch => self.announcer.finish_monitor(),
+            Action::BeginWatch => self.monitor.begin(&self.keeper),
+            Action::Announce(round) => self.announcements.send(round),
+            Action::EndWatch => self.monitor.end(&self.shared),
         }
     }
 

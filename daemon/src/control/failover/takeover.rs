@@ -1,4 +1,4 @@
-//! The takeover thread: activates the standby entries of the newest image and sends the first announcements.
+//! The takeover thread: activates the standby entries of the newest image and asks for the first announcements.
 //!
 //! The thread never waits for a compile. The control thread publishes through the same [`Images`], so an image that was
 //! being compiled during a takeover cannot undo it.
@@ -14,7 +14,8 @@ use fwd::Image;
 use fwd_worker::{Progress, WorkerMonitor};
 use parking_lot::Mutex;
 
-use super::announcements::Announcer;
+use super::announcements::Announcements;
+use super::monitor::Monitor;
 use crate::drivers::failover::LeaseKeeper;
 use crate::state::Shared;
 
@@ -95,7 +96,8 @@ pub(super) struct Common {
     pub(super) keeper: Arc<LeaseKeeper>,
     pub(super) images: Arc<Mutex<Images>>,
     pub(super) workers: Vec<WorkerMonitor>,
-    pub(super) announcer: Announcer,
+    pub(super) announcements: Announcements,
+    pub(super) monitor: Arc<Monitor>,
     pub(super) is_stopping: AtomicBool,
 }
 

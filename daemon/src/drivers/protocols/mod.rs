@@ -38,15 +38,15 @@ use bridge_model::types::{
     BridgePortId, Epoch, Fid, InterfaceId, MacAddr, Name, PortId, Revision, SharedMap,
 };
 use cluster::inbox::Inbox;
+use failover::announce::Rarp;
 use failover::gateway::StepBack;
 use fwd::counters::{CounterSlots, Owner, PortSlot};
 use fwd::{LiveState, ProtocolFrame};
 use fwd_worker::{Links, Originator};
 use protocols::lacp::{Hold, WhyNot};
 use protocols::suppression::{Domains, Seeds};
-use rtrb::Consumer;
+use rtrb::{Consumer, Producer, RingBuffer};
 use wire::bfd::{Diagnostic, Trailer};
-use wire::tunnel::Mark;
 
 use crate::drivers::failover::LeaseKeeper;
 use crate::state::clock::Clock;
@@ -142,14 +142,15 @@ fn protocol_table(table: &UnderlayTable) -> UnderlayTable {
     }
 }
 
-/// A frame that is sent at a limited pace, usually to make switches relearn, with the learning domain and bridge port to send it to.
+/// Capacity of the ring of [`RarpSender`].
+const RARPS: usize = 512;
+
+/// A frame that is sent at a limited pace, with the learning domain and bridge port to send it to.
 pub type Announcement = (Fid, BridgePortId, Content);
 
 /// The frame of an [`Announcement`].
 #[derive(Clone, Debug)]
 pub enum Content {
-    /// A RARP frame from this MAC, with the mark that another host gets.
-    Rarp(MacAddr, Mark),
     /// A RARP frame from this MAC that is flooded as if it had arrived on the bridge port.
     RarpFrom(MacAddr),
     /// An IGMP or MLD query. Other hosts do not learn its source.
@@ -169,6 +170,8 @@ enum Order {
     Trailer(RevisionNotice),
     /// Send these frames, each to a bridge port.
     Announce(Vec<Announcement>),
+    /// Send the frames of this ring as fast as the workers take them.
+    Rarps(Consumer<Rarp>),
     /// Send these frames unchanged. On a LAG, any distributing member may be used.
     Probe(Vec<Outgoing>),
     /// Send these frames unchanged, each on exactly its interface.
@@ -362,6 +365,13 @@ impl ProtocolHandle {
         move |frames| orders.put(Order::Announce(frames))
     }
 
+    /// Returns the sender of RARP frames, which replaces any earlier one.
+    pub fn rarp_sender(&self) -> RarpSender {
+        let (ring, consumer) = RingBuffer::new(RARPS);
+        self.orders.put(Order::Rarps(consumer));
+        RarpSender { ring, thread: self.orders.thread.clone() }
+    }
+
     /// Returns a function that sets or clears the MLAG hold, which makes partners send through the other hosts. It does
     /// not block.
     pub fn hold(&self, hold: Option<Hold>) -> impl FnOnce() + Send + use<> {
@@ -413,6 +423,31 @@ impl FrameSender {
         if !frames.is_empty() {
             self.0.put(Order::Probe(frames));
         }
+    }
+}
+
+/// Passes the thread RARP frames that have already been paced.
+#[derive(Debug)]
+pub struct RarpSender {
+    ring: Producer<Rarp>,
+    thread: std::thread::Thread,
+}
+
+impl RarpSender {
+    /// Returns the number of frames to send at most. It leaves a reserve, because the caller may exceed it a little.
+    pub fn room(&self) -> usize {
+        self.ring.slots().saturating_sub(RARPS / 2)
+    }
+
+    pub fn send(&mut self, frames: Vec<Rarp>) {
+        if frames.is_empty() {
+            return;
+        }
+        for frame in frames {
+            // The reserve keeps the ring from filling.
+            let _ = self.ring.push(frame);
+        }
+        self.thread.unpark();
     }
 }
 

@@ -132,6 +132,7 @@ impl Thread {
             self.exchange_digests(self.clock.now());
             self.send_messages();
             self.send_pings();
+            self.transmitter.send_rarps();
             self.transmitter.announce(self.clock.now());
             self.suppression.serve(self.clock.now(), &self.facts, &mut self.transmitter);
             self.follow_time();
@@ -165,6 +166,7 @@ impl Thread {
                     self.underlay.machine.set_trailer(notice.trailer, notice.audience);
                 }
                 Order::Announce(frames) => self.transmitter.announcements.extend(frames),
+                Order::Rarps(ring) => self.transmitter.rarps = Some(ring),
                 Order::Probe(frames) => self.probe(frames),
                 Order::Send(frames) => {
                     for Outgoing { interface, slot, frame } in frames {
@@ -371,7 +373,7 @@ impl Thread {
             || !self.lags.is_empty()
             || !self.facts.suppress.is_empty();
         let is_urgent = !self.relay.is_empty()
-            || !self.transmitter.announcements.is_empty()
+            || self.transmitter.is_announcing()
             || self.underlay.pings.is_waiting();
         if is_urgent {
             Duty::Urgent

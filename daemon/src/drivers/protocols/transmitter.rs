@@ -4,8 +4,10 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bridge_model::types::{BridgePortRef, InterfaceId};
+use failover::announce::Rarp;
 use fwd::counters::PortSlot;
 use fwd_worker::{OriginateError, Originator};
+use rtrb::Consumer;
 use wire::rarp;
 use wire::tunnel::Mark;
 
@@ -14,12 +16,15 @@ use super::{Announcement, Content};
 
 /// The mark of a frame whose source other hosts do not learn.
 const UNLEARNED: Mark = Mark::REDIRECTED.flooded();
+/// RARP frames join a worker's ring only while it holds fewer frames, so that BFD and heartbeats wait little.
+const RARP_DEPTH: usize = 64;
 
 pub(super) struct Transmitter {
     /// Transmit handle of each worker.
     pub(super) originators: Vec<Originator>,
     /// Announcements waiting to be sent.
     pub(super) announcements: VecDeque<Announcement>,
+    pub(super) rarps: Option<Consumer<Rarp>>,
     /// The time between two announcements.
     pace: Duration,
     /// When the next announcement may be sent.
@@ -34,6 +39,7 @@ impl Transmitter {
         Self {
             originators,
             announcements: VecDeque::new(),
+            rarps: None,
             pace,
             due: Duration::ZERO,
             sent: 0,
@@ -65,6 +71,24 @@ impl Transmitter {
         self.count_sent(sent);
     }
 
+    pub(super) fn is_announcing(&self) -> bool {
+        !self.announcements.is_empty() || self.rarps.as_ref().is_some_and(|ring| !ring.is_empty())
+    }
+
+    /// Sends the waiting RARP frames, each through the worker with the shortest ring.
+    pub(super) fn send_rarps(&mut self) {
+        while self.rarps.as_ref().is_some_and(|ring| !ring.is_empty())
+            && let Some(worker) = self.originators.iter_mut().min_by_key(|one| one.waiting())
+            && worker.waiting() < RARP_DEPTH
+            && let Some(Ok(Rarp { fid, mac, to, is_tentative })) =
+                self.rarps.as_mut().map(Consumer::pop)
+        {
+            let mark = if is_tentative { Mark::TENTATIVE } else { Mark::NONE };
+            let sent = worker.inject_copies(fid, &to, mark, &rarp::announcement(mac.get()));
+            self.count_sent(sent.is_ok());
+        }
+    }
+
     /// Sends the announcements that are due.
     pub(super) fn announce(&mut self, now: Duration) {
         // Make up for the thread's sleep, but not for a pause: storm control would see a burst.
@@ -73,9 +97,6 @@ impl Transmitter {
             let Some((fid, bridge_port, content)) = self.announcements.pop_front() else { return };
             let originator = self.originators.first_mut();
             let result = originator.map(|originator| match &content {
-                Content::Rarp(mac, mark) => {
-                    originator.inject_marked(fid, bridge_port, *mark, &rarp::announcement(*mac))
-                }
                 Content::RarpFrom(mac) => {
                     let source = BridgePortRef::new(fid, bridge_port);
                     originator.relay(source, Mark::NONE, &rarp::announcement(*mac))
@@ -116,7 +137,7 @@ mod tests {
             [(100, 20_000, 101), (100, 1000, 101), (10_000, 1000, 10_011)]
         {
             let mut transmitter = Transmitter::new(Vec::new(), second / rate);
-            let frame = (Fid(1), BridgePortId(1), Content::Rarp(MacAddr::ZERO, Mark::NONE));
+            let frame = (Fid(1), BridgePortId(1), Content::RarpFrom(MacAddr::ZERO));
             transmitter.announcements.resize(20_000, frame);
             for iteration in 0..iterations {
                 transmitter.announce(60 * second + second / iterations * iteration);

@@ -13,6 +13,7 @@ use super::{Delivery, Egress, Ingress, Outgoing};
 use crate::frame::{Frame, Io};
 use crate::image::{BridgePortImage, ClassEntry, Image, TunnelFlags};
 use crate::mac::Scalar;
+use crate::pipeline::failover::record_stray;
 use crate::pipeline::parse::Parsed;
 
 /// Returns the tunnel that a frame is redirected to instead of being dropped for `reason`, and its mark there.
@@ -137,6 +138,9 @@ impl<F: Frame> Egress<F> {
                 delivery: Delivery::Unicast,
             };
             return self.forward_to_tunnel(io, frame, &out);
+        }
+        if matches!(reason, DropReason::TrunkStandby | DropReason::SplitHorizon) {
+            record_stray(image, frame.bytes(), reason, parsed, ingress.interface);
         }
         if image.has_switchover {
             self.report_switchover_drop(image, &frame, reason, parsed, ingress.interface);

@@ -33,6 +33,7 @@ const FWD: Layers = &[
         "pending",
         "pins",
         "policer",
+        "strays",
         "takeover_monitor",
         "underlay",
     ],
