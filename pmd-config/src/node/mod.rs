@@ -68,7 +68,7 @@ pub struct NodeFile {
     pub memory: Memory,
     /// Minimum number of MACs that the MAC table can grow to hold.
     pub stations: u32,
-    /// Maximum number of announcements per second after a takeover.
+    /// Maximum number of announcements per second to one switch or VTEP.
     pub announce_rate: u32,
     /// The site file.
     pub site: PathBuf,
@@ -167,8 +167,10 @@ impl NodeFile {
     pub const MAX_BYTES: usize = 1024 << 10;
     /// Default capacity of the MAC table, which takes 256 MiB.
     pub const DEFAULT_FDB_CAPACITY: u32 = 25_000_000;
-    /// The highest `announce_rate`, which is also the default.
-    pub const MAX_ANNOUNCE_RATE: u32 = 10_000;
+    /// Default of `announce_rate`.
+    pub const DEFAULT_ANNOUNCE_RATE: u32 = 10_000;
+    /// The highest `announce_rate`.
+    pub const MAX_ANNOUNCE_RATE: u32 = 50_000;
     /// Default path of the node file.
     pub const DEFAULT_PATH: &str = "/etc/sluice/sluice.toml";
     /// Default path of the site file.
@@ -250,7 +252,7 @@ fn read(source: &str, top: &Fields<'_, '_>) -> NodeFile {
         idle_sleep,
         memory,
         stations: stations.map_or(NodeFile::DEFAULT_FDB_CAPACITY, |at| at.value),
-        announce_rate: announce_rate.map_or(NodeFile::MAX_ANNOUNCE_RATE, |at| at.value),
+        announce_rate: announce_rate.map_or(NodeFile::DEFAULT_ANNOUNCE_RATE, |at| at.value),
         site,
         state,
         control_socket,
