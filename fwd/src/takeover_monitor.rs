@@ -15,7 +15,7 @@ use crate::frame::TaggedBytes;
 use crate::live::{hash16, mac_key};
 
 /// Slots in the table of watched MACs. A lookup probes at most `PROBES` of them.
-const MAC_SLOTS: usize = 4 * TakeoverMonitor::MAX_MACS;
+const MAC_SLOTS: usize = 1 << 16;
 const PROBES: usize = 16;
 /// Set in a watched MAC once a frame for it has arrived. This is the group bit, which is 0 in a unicast MAC.
 const REACHED: u64 = 1 << 40;
@@ -50,9 +50,6 @@ impl Default for TakeoverMonitor {
 }
 
 impl TakeoverMonitor {
-    /// Maximum number of watched MACs.
-    pub const MAX_MACS: usize = 1 << 14;
-
     /// Starts monitoring. Two equal flooded frames, one from the fabric and one from the bridge side, always count as
     /// duplicates if they arrive within `period` ticks, and never if they are more than two periods apart.
     pub fn begin(&self, period: u64) {
@@ -145,7 +142,7 @@ mod tests {
     #[test]
     fn monitor_tracks_the_maximum_number_of_macs_independently() {
         let monitor = TakeoverMonitor::default();
-        let macs = || (0x0200_0000_0000..).take(TakeoverMonitor::MAX_MACS);
+        let macs = || (0x0200_0000_0000..).take(MAC_SLOTS / 4);
         macs().for_each(|mac| monitor.watch_mac(Fid(7), mac));
         macs().for_each(|mac| monitor.record_unicast(Fid(7 + u16::from(mac % 3 != 0)), mac));
         assert!(macs().all(|mac| monitor.is_reached(Fid(7), mac) == (mac % 3 == 0)));

@@ -8,6 +8,7 @@ use bridge_model::site;
 use bridge_model::types::{InterfaceId, MacAddr};
 use fwd::BURST;
 use fwd::mac::Isa;
+use fwd::strays::StraySender;
 use fwd::trace::{Learning, Step, trace_frame};
 use oracle::Oracle;
 use oracle::generate;
@@ -123,4 +124,38 @@ fn f13_frames_of_isolated_ports_are_redirected_once() {
     let mut found = redirected(&SITE.replace("eth2}", "eth2, isolated: true}"), Isa::detect());
     found.retain(|(peer, ..)| *peer < 2);
     assert_eq!(found, [(1, 0, 0), (1, Mark::ISOLATED.0, 0)]);
+}
+
+#[test]
+fn r6_unicast_at_the_wrong_gateway_is_recorded_with_its_sender() {
+    let trunks = "{name: s, gatewayBridge: g, host: gw, interface: eth0}
+- {name: t, gatewayBridge: g, host: h2, interface: eth0, preferred: all}";
+    let site =
+        SITE.replace("{name: t, gatewayBridge: g, lag: bond}", trunks).replace("mlag", "lease");
+    let site: Vec<_> = site.lines().filter(|line| !line.starts_with("lags")).collect();
+    let topology = site::parse("site.yaml", &site.join("\n")).unwrap();
+    let mut bench = Bench::new(topology, generate::view(), Isa::detect());
+    let from_peer = |bench: &Bench, peer: usize, mark, to, from| {
+        marked(bench, PEERS[peer], (5001, Mark(mark)), &frame(to, from, None))
+    };
+    let server = from_peer(&bench, 0, 1, BROADCAST, FIRST_MAC);
+    bench.frame(NOW, UP, &server);
+    let [of_vtep, of_host] =
+        [2, 1].map(|peer| from_peer(&bench, peer, 0, FIRST_MAC, FIRST_MAC + 1 + peer as u64));
+    let mut strays = |interface, sent: &[u8]| {
+        bench.burst(NOW, interface, &[sent; 3]);
+        bench.learner.live().strays().take()
+    };
+
+    let (interface, to) = (InterfaceId(0), FIRST_MAC + 8);
+    assert_eq!(
+        strays(interface, &frame(to, FIRST_MAC, Some(10))),
+        [(to, StraySender::Trunk { interface, vid: 10 })]
+    );
+    assert_eq!(strays(interface, &frame(BROADCAST, FIRST_MAC, Some(10))), []);
+    assert_eq!(strays(UP, &of_host), [], "a host learns the forwarder from the cluster");
+    let [(FIRST_MAC, StraySender::Vtep(port))] = strays(UP, &of_vtep)[..] else {
+        panic!("no stray of the VTEP")
+    };
+    assert_eq!(bench.numbering.locate(port.fid, port.id).unwrap().port.as_str(), "@leaf");
 }

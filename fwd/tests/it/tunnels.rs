@@ -372,6 +372,24 @@ fn injected_frame_is_tagged_or_encapsulated_like_a_forwarded_one() {
 }
 
 #[test]
+fn worker_copies_an_injected_frame_for_each_bridge_port() {
+    let mut bench = bench();
+    let ports = ["h2", "far", "near"].map(|peer| bridge_port(&bench, &Name::of_peer(&name(peer))));
+    let data = HeapFrame::new(&frame(BROADCAST, None, 60));
+    bench.worker.inject_copies(
+        &mut bench.io,
+        ports[0].fid,
+        &ports.map(|port| port.id),
+        Mark::NONE,
+        data,
+    );
+    bench.worker.flush(&mut bench.io, 1);
+    let sent: BTreeSet<_> = destinations(&bench.observe()).into_iter().collect();
+    assert_eq!(sent, [H2, FAR_END, NEAR_END].into());
+    assert_eq!(bench.counters.snapshot().originated, 3);
+}
+
+#[test]
 fn injected_frame_carries_its_mark_to_another_host() {
     let mut bench = bench();
     let BridgePortRef { fid, id: to_peer } = bridge_port(&bench, &Name::of_peer(&name("h2")));

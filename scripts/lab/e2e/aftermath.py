@@ -21,6 +21,7 @@ GUESTS = {name: station for station, name in enumerate(GATEWAYS, start=205)}
 def run(report, pair):
     """It ends the streams: these stations are silent."""
     _missed(report, pair)
+    _stale(report, pair)
     _foreign(report, pair)
     _guest(report, pair)
     _blackholed(report, pair)
@@ -76,6 +77,28 @@ def _missed(report, pair):
                      == (1, "1", [{"first": VID, "last": VID}]), seen)
         _queried(report, pair, machine)
         heal()
+
+
+def _stale(report, pair):
+    """The switch has a silent station on the backup's port, again and again, without any takeover."""
+    wait_until(pair.is_redundant, 30, 0.1)
+    holder = pair.holder()
+    backup = next(name for name in GATEWAYS if name != holder)
+    with contextlib.ExitStack() as stack:
+        trunk, server, machine = (stack.enter_context(contextlib.closing(Port(*place))) for place in (
+            (pair.segment, holder), (pair.stations, "server"), (pair.stations, COMPUTE)))
+
+        def is_repaired(number):
+            def arrives():
+                server.send(numbered.frame(SERVER, number, VID, SILENT))
+                return machine.recorder.wait(lambda frame: (numbered.read(frame.raw) or ())[1:] == (SERVER, number), 0.05)
+            execute("bridge", "-n", pair.segment, "fdb", "replace", numbered.address(SILENT), "dev", backup, "master", "dynamic")
+            return wait_until(arrives, PATIENCE)
+
+        repaired = all(is_repaired(number) for number in range(4))
+        counts = [sum(map(_announces(station), trunk.recorder.since())) for station in (SILENT, UNWANTED)]
+        report.check("a frame at the backup has the forwarder announce its destination, and no other station",
+                     repaired and counts[0] > counts[1], counts)
 
 
 def _queried(report, pair, machine):

@@ -78,7 +78,8 @@ class LargePair(Pair):
         return json.dumps({
             "hosts": [self.fabric.legs[name].host() for name in GATEWAYS],
             "tunnelZones": [{"name": "dc", "kind": "vxlan", "hosts": GATEWAYS, "bfd": {"interval": "1s", "multiplier": 5}}],
-            "tunnels": [{"name": f"hv-{number}", "zone": "dc", "remote": remote, "vnis": "all"} for number, remote in enumerate(remotes)],
+            "tunnels": [{"name": f"hv-{number}", "zone": "dc", "remote": remote, "vnis": "all"}
+                        for number, remote in enumerate(remotes)],
             "bridges": [{"name": f"b{vid}", "vni": _VNI_OFFSET + vid} for vid in vids],
             "vlanLinks": [{"gatewayBridge": "gw", "vid": vid, "bridge": f"b{vid}"} for vid in vids],
             **self.physical()})
@@ -134,9 +135,9 @@ class Scene:
         for number in size.numbers:
             header = struct.pack("!II", 8 << 24, _VNI_OFFSET + size.vid(number) << 8)
             source = struct.pack("I4s4s", 0, socket.inet_aton(self.pair.vteps[size.home(number)]), bytes(4))
+            packet = header + _frame(_BROADCAST, _mac(_GUEST, number))
             for gateway in self.pair.addresses:
-                self.vteps.sendmsg([header + _frame(_BROADCAST, _mac(_GUEST, number))], [(socket.IPPROTO_IP, _IP_PKTINFO, source)], 0,
-                                   (gateway, _VXLAN_PORT))
+                self.vteps.sendmsg([packet], [(socket.IPPROTO_IP, _IP_PKTINFO, source)], 0, (gateway, _VXLAN_PORT))
             # Unicast, because a broadcast would be copied for every VTEP.
             self.server.send(_frame(_mac(_GUEST, number), _mac(_SERVER, number), size.vid(number)))
             if number % 20 == 0:
@@ -170,7 +171,7 @@ class Scene:
 
     def _judge(self, what: str, times: list[float | None]) -> None:
         seen = [one for one in times if one is not None] or [0]
-        self.report.check(f"crash: {len(seen)} of {len(times)} announcements of {what}, from {min(seen):.2f} to {max(seen):.2f} s",
+        self.report.check(f"crash: {len(seen)} of {len(times)} {what}, from {min(seen):.2f} to {max(seen):.2f} s",
                           None not in times and max(seen) <= _LIMIT_SECONDS)
 
     def drain(self) -> None:

@@ -290,11 +290,23 @@ async fn drain_requires_another_host_that_can_forward() {
     assert_eq!(refused.metadata["awaited"], "spanning tree");
 
     hear_refusal(true);
-    let (drained, ()) = tokio::join!(cluster.drain_host(request()), async {
+    let set_announcing = |is_announcing| {
+        let mut reports = served.member.reports.lock();
+        std::mem::replace(&mut reports.get_mut("gw-b").unwrap().report.is_announcing, is_announcing)
+    };
+    set_announcing(true);
+    let drain = async {
+        let drained = cluster.drain_host(request()).await;
+        assert!(!set_announcing(false), "the drain ends before the announcements");
+        drained
+    };
+    let (drained, ()) = tokio::join!(drain, async {
         served.member.follow().wait_for(|state| !state.drained.is_empty()).await.unwrap();
         served.member.replace(|state| state.assignments = Some(df_assignments(3, 2, None)));
         // The drain counts only reports sent after the host applied the drain command.
         served.member.report.lock().applied = served.member.status().applied_index;
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        set_announcing(false);
     });
     let drained = drained.unwrap().into_inner();
     assert_eq!((drained.forwarded_vlans, drained.notes.len()), (0, 1));
