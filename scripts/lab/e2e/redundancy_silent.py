@@ -14,7 +14,8 @@ import time
 from collections.abc import Callable, Iterator
 
 from .. import timers
-from ..netns import LabError, inside, run as execute, wait_until
+from ..netns import LabError, inside, wait_until
+from ..netns import run as execute
 from ..parts import Part, Tier
 from ..report import Report
 from .pair import GATEWAYS, REARMED_SECONDS, Pair
