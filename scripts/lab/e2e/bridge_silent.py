@@ -6,6 +6,7 @@ import json
 import socket
 from collections.abc import Callable
 
+from ..expectations import contains
 from ..gateway import Gateway
 from ..netns import Lab, inside, wait_until
 from ..netns import run as command
@@ -102,7 +103,8 @@ def _missing_vlan(report: Report, pair: Pair) -> None:
         is_named = wait_until(lambda: _conditions(pair) == expected, PATIENCE, 0.2)
         report.check(f"the switch port of the backup lacks VLAN {VID}: status names the VLAN and the trunk",
                      is_named and pair.forwarder() == name, _conditions(pair))
-        report.eventually("the VLAN has no backup", lambda: "pass; 1 without a backup" in pair.gateways[name].said("status"))
+        report.eventually("the VLAN has no backup", lambda: pair.gateways[name].said("status"),
+                          contains("1 of 2 VLANs pass; 1 leads nowhere; 1 without a backup"))
         refused = pair.gateways[name].cli("drain", name, check=False)
         report.check("and the forwarder is not drained", f"t-{backup} does not carry VLAN {VID}" in refused.stderr, refused)
     report.check("the condition ends when the VLAN is back", _is_calm(pair), _conditions(pair))
