@@ -1,6 +1,6 @@
-//! Fuzzes segmentation and fragmentation offload, whose input is a virtio header and a frame from a container or a VM.
+//! Fuzzes segmentation, merging and fragmentation, whose input is a virtio header and a frame from a container or a VM.
 
-use rte_rs::offload::{Fragments, Segments, VIRTIO_HEADER_LEN};
+use rte_rs::offload::{Fragments, Leader, Segments, VIRTIO_HEADER_LEN};
 
 use crate::Outcome;
 
@@ -12,6 +12,7 @@ pub fn offload(input: &[u8]) -> Outcome {
     fragment(frame, u16::from_ne_bytes([header[4], header[5]]).into());
     let mut frame = frame.to_vec();
     let Ok(segments) = Segments::of(*header, &mut frame) else { return Outcome::Refused };
+    let mut finished = Vec::new();
     let mut joined = segments.parts(&frame, 0)[0].to_vec();
     for number in 0..segments.count() {
         let [head, payload] = segments.parts(&frame, number);
@@ -21,9 +22,33 @@ pub fn offload(input: &[u8]) -> Outcome {
         }
         assert!(segment.ends_with(payload));
         joined.extend_from_slice(payload);
+        finished.push(segment);
     }
     assert_eq!(joined, frame);
+    merge(&finished);
+    merge(&[frame.clone(), frame]);
     Outcome::Read
+}
+
+/// Checks that the super-frame of the frames that are merged has as many segments, and for TCP the same ones.
+fn merge(frames: &[Vec<u8>]) {
+    let [first, following @ ..] = frames else { return };
+    let source = first.get(6..12).and_then(|mac| mac.try_into().ok()).unwrap_or_default();
+    let leader = Leader::of(first, source);
+    let merged = leader.and_then(|leader| leader.merge(following.iter().map(Vec::as_slice)));
+    let Some(merged) = merged else { return };
+    let frames = &frames[..merged.count()];
+    let Some((header, head)) = merged.header().split_first_chunk() else { panic!("no header") };
+    let mut whole = head.to_vec();
+    whole.extend(frames.iter().flat_map(|frame| &frame[merged.head_len()..]));
+    let Ok(segments) = Segments::of(*header, &mut whole) else { panic!("malformed super-frame") };
+    assert_eq!(segments.count(), frames.len());
+    let is_udp = header[1] == 5;
+    for (number, frame) in frames.iter().enumerate() {
+        let mut segment = segments.parts(&whole, number).concat();
+        assert!(segments.finish(&mut segment, number).is_ok());
+        assert!(segment.len() == frame.len() && (is_udp || segment == *frame));
+    }
 }
 
 /// Checks that the fragments of an accepted datagram are as many as announced, and keep their payload.

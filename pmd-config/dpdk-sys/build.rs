@@ -27,6 +27,7 @@ const FUNCTIONS: &[&str] = &[
     "rte_eth_dev_get_port_by_name",
     "rte_eth_dev_info_get",
     "rte_eth_dev_rss_reta_update",
+    "rte_eth_dev_rx_intr_ctl_q_get_fd",
     "rte_eth_dev_set_link_down",
     "rte_eth_dev_set_link_up",
     "rte_eth_dev_set_mtu",

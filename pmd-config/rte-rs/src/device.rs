@@ -20,6 +20,7 @@ use open::Core;
 use start::Started;
 use std::fmt;
 use std::mem::MaybeUninit;
+use std::os::fd::{BorrowedFd, RawFd};
 use std::sync::Arc;
 
 pub use kinds::Device;
@@ -271,6 +272,7 @@ pub enum DeviceError {
 pub(crate) struct RunningDevice {
     core: Arc<Core>,
     max_frame_len: u32,
+    tap_descriptors: Box<[RawFd]>,
 }
 
 impl RunningDevice {
@@ -299,6 +301,13 @@ impl RunningDevice {
         self.core.tap()
     }
 
+    /// The descriptor that a tap's receive queue reads.
+    pub(crate) fn tap_descriptor(&self, queue: u16) -> Option<BorrowedFd<'_>> {
+        let raw = *self.tap_descriptors.get(usize::from(queue))?;
+        // SAFETY: the driver closes a queue's descriptor only after the device has stopped, which `self` prevents.
+        Some(unsafe { BorrowedFd::borrow_raw(raw) })
+    }
+
     pub(crate) const fn max_frame_len(&self) -> u32 {
         self.max_frame_len
     }
@@ -324,7 +333,8 @@ impl Ethdev {
             return Err(DeviceError::Started { device: self.core.name().to_owned() });
         }
         let Started { layout, max_frame_len } = self.core.start(config, pool)?;
-        let running = Arc::new(RunningDevice { core: Arc::clone(&self.core), max_frame_len });
+        let (core, tap_descriptors) = (Arc::clone(&self.core), self.core.tap_descriptors(&layout));
+        let running = Arc::new(RunningDevice { core, max_frame_len, tap_descriptors });
         // SAFETY: the device is started with the queues of `layout` and stays so while `running` exists
         // (see `stop` and `Core::drop`); it was stopped before, so no queue object existed.
         let receive = |index| unsafe { RxQueue::new(&running, index) };

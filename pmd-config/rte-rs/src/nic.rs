@@ -21,7 +21,7 @@ pub(crate) use recovery::{LINK_TIMEOUT, Recovery};
 pub use settings::{Fec, FlowControl, LinkDetection, NicSettings};
 pub use speed::IgnoredSetting;
 pub use steering::ControlTraffic;
-pub(crate) use steering::{Rule, steer};
+pub(crate) use steering::{BFD_PORTS, BPDU_DESTINATIONS, Rule, SLOW_PROTOCOLS, steer};
 pub use x722::late_link_loses_mtu;
 
 /// Number of descriptors in a control queue, enough for BFD bursts from many peers.

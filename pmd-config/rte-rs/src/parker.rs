@@ -3,6 +3,7 @@
 use crate::queue::RxQueue;
 use arrayvec::ArrayVec;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::socket::{getsockopt, sockopt};
 use std::fs::File;
 use std::io::{self, Read as _, Write as _};
 use std::os::fd::{AsFd as _, FromRawFd as _};
@@ -10,8 +11,9 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
-/// Maximum number of queues to wait for. The cost of `poll` grows with their number.
-const QUEUES: usize = 64;
+/// Maximum number of descriptors to wait for, enough for 64 `af_packet` interfaces. The cost of `poll` grows with their
+/// number.
+const DESCRIPTORS: usize = 128;
 
 /// The thread is in `poll`, or about to enter or leave it.
 const PARKED: u8 = 1;
@@ -59,9 +61,10 @@ impl Parker {
         self.event.get().is_some()
     }
 
-    /// Whether [`park`](Self::park) can wait for all of `queues`: they are packet sockets, and not too many.
-    pub fn supports<'q>(queues: impl Iterator<Item = &'q RxQueue>) -> bool {
-        queues.enumerate().all(|(at, queue)| at < QUEUES && queue.as_socket().is_some())
+    /// Whether [`park`](Self::park) can wait for all of `queues`: they belong to kernel interfaces, and are not too many.
+    pub fn supports<'q>(mut queues: impl Iterator<Item = &'q RxQueue>) -> bool {
+        let mut count = 0;
+        queues.all(|queue| queue.descriptors(|_| count += 1)) && count <= DESCRIPTORS
     }
 
     /// Ends the current or the next [`park`](Self::park). Makes a system call only if the thread is parked.
@@ -83,30 +86,32 @@ impl Parker {
         timeout: Duration,
     ) -> Unparked {
         let Some(mut event) = self.event.get() else { return Unparked::Queue };
-        let mut sockets = ArrayVec::<_, QUEUES>::new();
+        let mut sources = ArrayVec::<PollFd<'_>, { DESCRIPTORS + 1 }>::new();
+        sources.push(PollFd::new(event.as_fd(), PollFlags::POLLIN));
         for queue in queues {
-            match queue.as_socket() {
-                Some(socket) if socket.is_idle() && !sockets.is_full() => sockets.push(socket),
-                _ => return Unparked::Queue,
+            let mut fits = true;
+            let watch = |source| {
+                fits &= sources.try_push(PollFd::new(source, PollFlags::POLLIN)).is_ok();
+            };
+            if queue.has_work() || !queue.descriptors(watch) || !fits {
+                return Unparked::Queue;
             }
         }
-        let sources = sockets.iter().map(|socket| socket.descriptor()).chain([event.as_fd()]);
-        let mut sources: ArrayVec<PollFd<'_>, { QUEUES + 1 }> =
-            sources.map(|source| PollFd::new(source, PollFlags::POLLIN)).collect();
         if self.state.fetch_or(PARKED, Ordering::AcqRel) & NOTIFIED == 0 {
             // An error such as `EINTR` is an early return.
             let _ = poll(&mut sources, PollTimeout::try_from(timeout).unwrap_or(PollTimeout::MAX));
         }
         self.state.swap(0, Ordering::AcqRel);
-        if sources.last().is_some_and(|source| source.any() != Some(false)) {
+        if sources.first().is_some_and(|source| source.any() != Some(false)) {
             // Resets the counter. A signal that comes later ends the next wait early.
             let _ = event.read_exact(&mut [0; 8]);
         }
         let mut reason = Unparked::Other;
-        for (socket, source) in sockets.iter().zip(&sources) {
+        for source in sources.iter().skip(1) {
             let events = source.revents().unwrap_or(PollFlags::POLLIN);
             if events.contains(PollFlags::POLLERR) {
-                socket.clear_error();
+                // A socket keeps the `ENETDOWN` of an interface that was down, which would end every `poll` at once.
+                let _ = getsockopt(source, sockopt::SocketError);
             }
             if !events.is_empty() {
                 reason = Unparked::Queue;

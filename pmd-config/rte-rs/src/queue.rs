@@ -8,6 +8,7 @@ use arrayvec::ArrayVec;
 use dpdk_sys::{rte_eth_fp_ops as FastPath, rte_mbuf};
 use std::ffi::c_void;
 use std::mem::{ManuallyDrop, MaybeUninit};
+use std::os::fd::BorrowedFd;
 use std::ptr::NonNull;
 use std::sync::Arc;
 
@@ -47,7 +48,7 @@ enum Transmit {
     Ethdev(RawQueue),
     Memif(memif::Queue),
     Vhost(vhost::Sender),
-    Packet(packet::Sender),
+    Packet(Box<packet::Sender>),
     Xdp(Box<packet::xdp::Sender>),
     Tap(Arc<RunningDevice>, u16),
 }
@@ -243,10 +244,27 @@ impl RxQueue {
         matches!(self.0, Receive::Vhost(_))
     }
 
-    /// The packet socket behind the queue, if it is one.
-    pub(crate) fn as_socket(&self) -> Option<&packet::Receiver> {
-        let Receive::Packet(receiver) = &self.0 else { return None };
-        Some(receiver)
+    /// Calls `watch` with each descriptor that becomes readable when the queue has frames. Returns `false` if the queue
+    /// has none, and so cannot be waited for.
+    pub(crate) fn descriptors<'q>(&'q self, watch: impl FnMut(BorrowedFd<'q>)) -> bool {
+        match &self.0 {
+            Receive::Packet(receiver) => receiver.descriptors().into_iter().for_each(watch),
+            Receive::Xdp(receiver) => receiver.descriptors().for_each(watch),
+            Receive::Ethdev(queue) => {
+                return queue.running.tap_descriptor(queue.index).map(watch).is_some();
+            }
+            Receive::Memif(_) | Receive::Vhost(_) => return false,
+        }
+        true
+    }
+
+    /// Whether the queue has work that its [descriptors](Self::descriptors) may not show.
+    pub(crate) fn has_work(&self) -> bool {
+        match &self.0 {
+            Receive::Packet(receiver) => !receiver.is_idle(),
+            Receive::Xdp(receiver) => receiver.has_backlog(),
+            Receive::Ethdev(_) | Receive::Memif(_) | Receive::Vhost(_) => false,
+        }
     }
 
     /// Appends received frames to `burst`, at most [`BURST`] and as many as fit, and returns their number. Does not
@@ -309,8 +327,8 @@ impl TxQueue {
         Self(Transmit::Xdp(Box::new(sender)))
     }
 
-    pub(crate) const fn from_socket(sender: packet::Sender) -> Self {
-        Self(Transmit::Packet(sender))
+    pub(crate) fn from_socket(sender: packet::Sender) -> Self {
+        Self(Transmit::Packet(Box::new(sender)))
     }
 
     /// The index of the queue on its device.

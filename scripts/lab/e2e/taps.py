@@ -2,6 +2,7 @@
 
 from scapy.layers.l2 import Dot1AD
 
+from ..usage import measure
 from .frames import frame, q
 from .rig import Rig
 
@@ -57,3 +58,7 @@ def run(report):
                   {"x2": provider(s(30), q(40), src="52:54:00:00:00:05")})
         rig.check("3: another inner VID is not that pair",
                   ("x2", provider(s(30), q(41))), drop=("vlan_unknown", "x2"))
+        # A worker that polls wakes about 1000 times a second or more.
+        report.eventually("at rest, the worker waits for its taps without polling",
+                          lambda: measure([[rig.gateway.daemon.pid]], 0.3)[0].wakeups["sluice-work-0"],
+                          lambda wakeups: 0 < wakeups < 400)

@@ -12,6 +12,7 @@ use dpdk_sys::{
     rte_eth_rx_mq_mode,
 };
 use std::mem::MaybeUninit;
+use std::os::fd::RawFd;
 
 /// Bytes that two VLAN tags add to a frame.
 const TAGS: u16 = 8;
@@ -104,6 +105,15 @@ impl Core {
         finished.map(|()| Started { layout, max_frame_len })
     }
 
+    /// Returns the descriptor that each receive queue of a started tap reads. Empty for other devices.
+    pub(crate) fn tap_descriptors(&self, layout: &Layout) -> Box<[RawFd]> {
+        let _control = self.control();
+        let queues = (0..layout.receive_queues()).filter(|_| self.tap().is_some());
+        // SAFETY: the device is plugged while `self` exists, and DPDK checks the queue.
+        let of = |queue| unsafe { dpdk_sys::rte_eth_dev_rx_intr_ctl_q_get_fd(self.id().0, queue) };
+        queues.map(of).take_while(|descriptor| *descriptor >= 0).collect()
+    }
+
     /// Brings up the kernel interface and sets the receive filters of a started device.
     fn after_start(&self, config: &DeviceConfig) -> Result<(), DeviceError> {
         if let Some(kernel) = self.kernel() {
@@ -182,6 +192,8 @@ impl Core {
         // SAFETY: `dev_flags` is null or points to the device's flags, which live as long as the device.
         let flags = unsafe { info.dev_flags.as_ref() }.copied().unwrap_or_default();
         conf.intr_conf.set_lsc(u32::from(flags & SLUICE_DEV_INTR_LSC != 0));
+        // With receive interrupts, a tap's driver names the descriptors of its queues.
+        conf.intr_conf.set_rxq(u32::from(self.tap().is_some()));
         if let Some(nic) = self.nic() {
             nic.configure(self, info, flags, &mut conf)?;
         }

@@ -49,15 +49,15 @@ pub(crate) enum Rule {
 }
 
 /// Slow protocols (IEEE 802.3 annex 57A).
-const SLOW_PROTOCOLS: u16 = 0x8809;
+pub(crate) const SLOW_PROTOCOLS: u16 = 0x8809;
 /// BPDU destination MACs of customer bridges, provider bridges (IEEE 802.1Q table 8-1) and PVST.
-const BPDU_DESTINATIONS: [[u8; 6]; 3] = [
+pub(crate) const BPDU_DESTINATIONS: [[u8; 6]; 3] = [
     [0x01, 0x80, 0xc2, 0x00, 0x00, 0x00],
     [0x01, 0x80, 0xc2, 0x00, 0x00, 0x08],
     [0x01, 0x00, 0x0c, 0xcc, 0xcc, 0xcd],
 ];
 /// UDP ports of single-hop (RFC 5881) and multihop (RFC 5883) BFD.
-const BFD_PORTS: [u16; 2] = [3784, 4784];
+pub(crate) const BFD_PORTS: [u16; 2] = [3784, 4784];
 
 /// Installs the flow rules through `accepts`, and returns the control traffic that still shares queues with IP data.
 pub(crate) fn steer(

@@ -1,5 +1,5 @@
 //! Software implementation of the offloads that a sender requests: checksums, and segmentation of super-frames (TSO,
-//! UDP segmentation, GRO, UFO) into wire frames.
+//! UDP segmentation, GRO, UFO) into wire frames. [`Leader`] merges wire frames again.
 //!
 //! A `virtio_net_hdr` (virtio 1.2, section 5.1.6) describes the work. Neither it nor the frame is trusted: a container
 //! or a VM can write both. This module is independent of devices and buffers.
@@ -7,12 +7,14 @@
 
 mod fragments;
 mod headers;
+mod merge;
 #[cfg(test)]
 mod tests;
 
 pub use fragments::Fragments;
 pub(crate) use headers::has_cwr;
 use headers::{Headers, SegmentPosition, Transport};
+pub use merge::{Leader, Merged};
 use wire::checksum::Sum;
 
 /// Length of a `virtio_net_hdr` in bytes.
@@ -119,6 +121,11 @@ impl Segments {
     /// Length of the headers that every segment repeats.
     pub const fn head_len(&self) -> usize {
         self.head_len
+    }
+
+    /// Payload bytes in every segment but the last, or 0 if the frame needs no segmentation.
+    pub const fn payload_len(&self) -> usize {
+        self.payload_len
     }
 
     /// Returns the headers and the payload of segment `number` of `frame`, counted from 0.

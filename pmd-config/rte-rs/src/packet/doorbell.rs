@@ -8,8 +8,10 @@
 use super::socket::Socket;
 use crate::errno::Errno;
 use libc::{SOL_PACKET, tpacket2_hdr};
+use std::mem::offset_of;
 use std::ptr::NonNull;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
 
 /// Maximum number of pending frames.
 const SLOTS: u32 = 1024;
@@ -18,24 +20,31 @@ const SLOT_LEN: u32 = 64;
 /// Ring size in bytes: one block, and a multiple of every page size.
 const RING_LEN: u32 = SLOTS * SLOT_LEN;
 
+const STATUS: usize = offset_of!(tpacket2_hdr, tp_status);
+const LEN: usize = offset_of!(tpacket2_hdr, tp_len);
+const SECONDS: usize = offset_of!(tpacket2_hdr, tp_sec);
+const NANOSECONDS: usize = offset_of!(tpacket2_hdr, tp_nsec);
+
 /// The content of a ring slot.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Arrival {
-    /// A frame of this length waits in the socket.
-    Queued { len: usize },
-    /// The socket's buffer was full.
-    Dropped,
+pub(super) struct Arrival {
+    /// Length of the frame in bytes.
+    pub(super) len: usize,
+    /// Whether the frame waits in the socket. Otherwise the socket's buffer was full.
+    pub(super) is_queued: bool,
 }
 
-/// The mapped ring.
+/// The mapped ring. One thread takes its arrivals, and any may look at it.
 #[derive(Debug)]
 pub(super) struct Doorbell {
     slots: NonNull<tpacket2_hdr>,
-    next: u32,
+    next: AtomicU32,
 }
 
 // SAFETY: this value owns the mapping, which is not tied to a thread.
 unsafe impl Send for Doorbell {}
+// SAFETY: every access to the mapping is atomic.
+unsafe impl Sync for Doorbell {}
 
 impl Doorbell {
     /// Creates and maps the ring of a socket that is not bound yet.
@@ -56,40 +65,56 @@ impl Doorbell {
             libc::mmap(anywhere, RING_LEN as usize, access, libc::MAP_SHARED, socket.as_raw(), 0)
         };
         let slots = NonNull::new(map).filter(|_| map != libc::MAP_FAILED);
-        Ok(Self { slots: slots.ok_or_else(Errno::last_os_error)?.cast(), next: 0 })
+        Ok(Self { slots: slots.ok_or_else(Errno::last_os_error)?.cast(), next: 0.into() })
+    }
+
+    /// The word at offset `FIELD` of the slot that comes `later` places after the oldest.
+    #[inline]
+    fn word<const FIELD: usize>(&self, later: u32) -> &AtomicU32 {
+        let slot = (self.next.load(Ordering::Relaxed) + later) % SLOTS;
+        let word = self.slots.as_ptr().wrapping_byte_add((slot * SLOT_LEN) as usize + FIELD);
+        // SAFETY: the slot is mapped while `self` lives, and `FIELD` is the offset of an aligned 32-bit field of its
+        // header, which the kernel writes as one word.
+        unsafe { AtomicU32::from_ptr(word.cast()) }
     }
 
     #[inline]
-    fn slot(&self) -> *mut tpacket2_hdr {
-        self.slots.as_ptr().wrapping_byte_add((self.next * SLOT_LEN) as usize)
-    }
-
-    #[inline]
-    fn status(&self) -> &AtomicU32 {
-        // SAFETY: the slot is mapped while `self` lives. It is aligned and begins with its status,
-        // which the kernel reads and writes as one word.
-        unsafe { AtomicU32::from_ptr(self.slot().cast()) }
+    fn status(&self, later: u32) -> u32 {
+        self.word::<STATUS>(later).load(Ordering::Acquire)
     }
 
     /// Whether an arrival is pending.
     #[inline]
     pub(super) fn has_pending(&self) -> bool {
-        self.status().load(Ordering::Acquire) & libc::TP_STATUS_USER != 0
+        self.status(0) & libc::TP_STATUS_USER != 0
+    }
+
+    /// Whether more than a quarter of the ring is pending.
+    pub(super) fn has_backlog(&self) -> bool {
+        self.status(SLOTS / 4) & libc::TP_STATUS_USER != 0
+    }
+
+    /// The time of the oldest arrival, which must be pending, by the system's clock.
+    pub(super) fn arrival_time(&self) -> Duration {
+        Duration::from_secs(self.word::<SECONDS>(0).load(Ordering::Relaxed).into())
+            + Duration::from_nanos(self.word::<NANOSECONDS>(0).load(Ordering::Relaxed).into())
+    }
+
+    /// The length in every slot, pending or not: 0 in one that was never used.
+    pub(super) fn recent_lengths(&self) -> impl ExactSizeIterator<Item = usize> {
+        (0..SLOTS).map(|later| self.word::<LEN>(later).load(Ordering::Relaxed) as usize)
     }
 
     /// Returns the oldest arrival and hands its slot back to the kernel.
-    pub(super) fn take(&mut self) -> Option<Arrival> {
-        if !self.has_pending() {
+    pub(super) fn take(&self) -> Option<Arrival> {
+        let status = self.status(0);
+        if status & libc::TP_STATUS_USER == 0 {
             return None;
         }
-        // SAFETY: the slot is mapped, and the kernel leaves it alone until its status is reset.
-        let header = unsafe { self.slot().read() };
-        self.status().store(libc::TP_STATUS_KERNEL, Ordering::Release);
-        self.next = (self.next + 1) % SLOTS;
-        Some(match header.tp_status & libc::TP_STATUS_COPY {
-            0 => Arrival::Dropped,
-            _ => Arrival::Queued { len: header.tp_len as usize },
-        })
+        let len = self.word::<LEN>(0).load(Ordering::Relaxed) as usize;
+        self.word::<STATUS>(0).store(libc::TP_STATUS_KERNEL, Ordering::Release);
+        self.next.store((self.next.load(Ordering::Relaxed) + 1) % SLOTS, Ordering::Relaxed);
+        Some(Arrival { len, is_queued: status & libc::TP_STATUS_COPY != 0 })
     }
 }
 

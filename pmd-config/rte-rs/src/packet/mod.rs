@@ -1,4 +1,4 @@
-//! An existing kernel interface, through a packet socket or through [XDP sockets](xdp).
+//! An existing kernel interface, through packet sockets or through [XDP sockets](xdp).
 //!
 //! DPDK's `net_af_packet` is not used: it passes on partial checksums, truncates super-frames, gives every outer tag
 //! the TPID 0x8100 and makes the kernel reassemble IP fragments. This device is not an ethdev, and has one queue in
@@ -7,7 +7,9 @@
 //! The device only raises the interface's MTU and sets it up. Promiscuous mode belongs to the socket, so it ends with
 //! the socket however the process exits.
 
+mod control_filter;
 mod doorbell;
+mod intake;
 mod receive;
 mod send;
 mod socket;
@@ -22,7 +24,7 @@ use crate::kernel::{KernelInterface, LinkState};
 use crate::mempool::{FRAME_OVERHEAD, Mempool};
 use crate::queue::{RxQueue, TxQueue};
 use crate::stats::{ExtendedStatistic, Statistics};
-use doorbell::Doorbell;
+use intake::Intake;
 use socket::Socket;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -56,7 +58,9 @@ pub(crate) struct PacketDevice {
 /// State that a started device shares with its queues.
 #[derive(Debug)]
 struct Open {
-    socket: Socket,
+    /// Sends, and receives data, unless the device uses XDP.
+    socket: Arc<Socket>,
+    intake: Option<Arc<Intake>>,
     xdp: Option<Xdp>,
     max_frame_len: u32,
     is_promiscuous: AtomicBool,
@@ -101,25 +105,33 @@ impl PacketDevice {
         if room < needed {
             return Err(DeviceError::DataRoom { device, mtu, needed, room });
         }
-        let socket = Socket::open().map_err(self.kernel_error("open a packet socket for"))?;
+        let open_socket =
+            || Socket::open().map(Arc::new).map_err(self.kernel_error("open a packet socket for"));
+        let socket = open_socket()?;
         let kernel_mtu = self.raise_mtu(mtu.into()).map_err(|errno| match errno.get() {
             libc::EPERM => self.kernel_error("raise the MTU of")(errno),
             _ => DeviceError::Mtu { device, mtu, errno },
         })?;
         let max_frame_len = kernel_mtu + HEADER_AND_TAG;
-        let (doorbell, xdp, protocol) = match self.family {
-            Family::Packet => {
-                let doorbell =
-                    Doorbell::attach(&socket).map_err(self.kernel_error("map the ring of"))?;
-                (Some(doorbell), None, libc::ETH_P_ALL)
-            }
-            Family::Xdp(mode) => (None, Some(Xdp::attach(self, mode)?), 0),
+        let bind = |socket: &Socket, protocol| {
+            let bound = socket.bind(self.kernel.index(), protocol);
+            bound.map_err(self.kernel_error("bind a packet socket to"))
         };
-        socket
-            .bind(self.kernel.index(), protocol)
-            .map_err(self.kernel_error("bind a packet socket to"))?;
+        let (intake, xdp) = match self.family {
+            Family::Packet => {
+                let control = open_socket()?;
+                let intake =
+                    Intake::new(Arc::clone(&socket), Arc::clone(&control), mtu, max_frame_len)
+                        .map_err(self.kernel_error("set up the packet sockets of"))?;
+                bind(&control, libc::ETH_P_ALL)?;
+                (Some(Arc::new(intake)), None)
+            }
+            Family::Xdp(mode) => (None, Some(Xdp::attach(self, mode)?)),
+        };
+        bind(&socket, if xdp.is_some() { 0 } else { libc::ETH_P_ALL })?;
         let open = Arc::new(Open {
             socket,
+            intake: intake.clone(),
             xdp,
             max_frame_len,
             is_promiscuous: AtomicBool::new(false),
@@ -132,10 +144,11 @@ impl PacketDevice {
         if let Some(xdp) = &open.xdp {
             return Ok(xdp.queues(config.queues, &open, pool));
         }
-        let receiver = doorbell.map(|bell| Receiver::new(bell, Arc::clone(&open), pool.clone()));
+        let receiver = intake.map(|intake| Receiver::new(intake, Arc::clone(&open), pool.clone()));
+        let sender = Sender::new(open, self.kernel.mac().unwrap_or_default());
         Ok(Queues {
             receive: receiver.into_iter().map(RxQueue::from_socket).collect(),
-            transmit: vec![TxQueue::from_socket(Sender(open))],
+            transmit: vec![TxQueue::from_socket(sender)],
         })
     }
 
@@ -195,10 +208,10 @@ impl PacketDevice {
     }
 
     pub(crate) fn statistics(&self) -> Statistics {
-        let Some(Open { socket, xdp, counters, .. }) = self.open.as_deref() else {
+        let Some(Open { intake, xdp, counters, .. }) = self.open.as_deref() else {
             return Statistics::default();
         };
-        counters.missed_frames.fetch_add(socket.take_drops().into(), Relaxed);
+        add(&counters.missed_frames, intake.as_deref().map_or(0, Intake::take_drops));
         let sum = |counter: fn(&Counters) -> &AtomicU64| -> u64 {
             let sockets = xdp.iter().flat_map(Xdp::counters).chain([counters]);
             sockets.map(|counters| counter(counters).load(Relaxed)).sum()

@@ -1,6 +1,8 @@
-//! The receive queue of a packet socket: converts socket messages into wire frames.
+//! The receive queue of an interface's packet sockets: converts socket messages into wire frames.
 
-use super::doorbell::{Arrival, Doorbell};
+use super::control_filter::Class;
+use super::doorbell::Arrival;
+use super::intake::Intake;
 use super::socket::Message;
 use super::{Open, add};
 use crate::mbuf::Mbuf;
@@ -19,11 +21,13 @@ const STAGING_LEN: usize = 72 << 10;
 /// Length of the two MAC addresses, after which a VLAN tag is inserted.
 const ADDRESSES_LEN: usize = 12;
 
-/// Receives from one socket. Holds no pool buffer between calls.
+/// Receives from one interface. Holds no pool buffer between calls.
 #[derive(Debug)]
 pub(crate) struct Receiver {
-    doorbell: Doorbell,
-    /// Number of frames that the notification ring (`doorbell`) has reported and that are not yet read from the socket.
+    intake: Arc<Intake>,
+    /// The class of the announced frames.
+    class: Class,
+    /// Number of frames that a notification ring has reported and that are not yet read from its socket.
     announced: usize,
     /// Length in bytes of the longest frame that the notification ring reported in its last poll.
     longest: usize,
@@ -45,9 +49,18 @@ struct Delivery {
 }
 
 impl Receiver {
-    pub(super) fn new(doorbell: Doorbell, open: Arc<Open>, pool: Mempool) -> Self {
-        let (staged, staging) = (ArrayVec::new(), vec![0; STAGING_LEN].into());
-        Self { doorbell, announced: 0, longest: 0, staged, staging, current: None, open, pool }
+    pub(super) fn new(intake: Arc<Intake>, open: Arc<Open>, pool: Mempool) -> Self {
+        Self {
+            intake,
+            class: Class::Data,
+            announced: 0,
+            longest: 0,
+            staged: ArrayVec::new(),
+            staging: vec![0; STAGING_LEN].into(),
+            current: None,
+            open,
+            pool,
+        }
     }
 
     /// Fills `slots` from the front with buffers that the caller then owns, and returns their number.
@@ -59,17 +72,12 @@ impl Receiver {
     /// Whether no frame is waiting.
     #[inline]
     pub(crate) fn is_idle(&self) -> bool {
-        !self.is_staged() && self.announced == 0 && !self.doorbell.has_pending()
+        !self.is_staged() && self.announced == 0 && !self.intake.has_pending()
     }
 
-    /// The socket, which is readable when a frame has arrived.
-    pub(crate) fn descriptor(&self) -> BorrowedFd<'_> {
-        self.open.socket.descriptor()
-    }
-
-    /// Discards the `ENETDOWN` of an interface that was down, which would end every `poll` at once.
-    pub(crate) fn clear_error(&self) {
-        self.open.socket.take_error();
+    /// The sockets, one of which is readable when a frame has arrived.
+    pub(crate) fn descriptors(&self) -> [BorrowedFd<'_>; 2] {
+        self.intake.descriptors()
     }
 
     #[inline]
@@ -99,16 +107,24 @@ impl Receiver {
         count
     }
 
-    fn poll_doorbell(&mut self) {
-        self.longest = 0;
+    /// Takes the next arrivals of one class, at most a burst and about as many as fit into the staging buffer.
+    fn poll_doorbells(&mut self) {
+        let turn = if self.class == Class::Data { Class::Control } else { Class::Data };
+        let Some(class) = self.intake.next(turn) else { return };
+        (self.class, self.longest) = (class, 0);
         for _ in 0..BURST {
-            match self.doorbell.take() {
-                Some(Arrival::Queued { len }) => {
-                    self.announced += 1;
-                    self.longest = self.longest.max(len);
-                }
-                Some(Arrival::Dropped) => add(&self.open.counters.missed_frames, 1),
-                None => break,
+            let Some(Arrival { len, is_queued }) = self.intake.inlet(class).doorbell.take() else {
+                break;
+            };
+            if is_queued {
+                self.announced += 1;
+                self.longest = self.longest.max(len);
+            } else {
+                add(&self.open.counters.missed_frames, self.intake.frames_in(len));
+            }
+            let is_full = self.announced * self.longest >= STAGING_LEN;
+            if is_full || self.intake.next(class) != Some(class) {
+                break;
             }
         }
     }
@@ -116,14 +132,14 @@ impl Receiver {
     /// Reads as many announced frames as fit into the staging buffer.
     fn stage(&mut self) {
         if self.announced == 0 {
-            self.poll_doorbell();
+            self.poll_doorbells();
         }
         let stride = (VIRTIO_HEADER_LEN + self.longest).next_multiple_of(64).min(STAGING_LEN);
         let asked = self.announced.min(STAGING_LEN / stride);
         if asked == 0 {
             return;
         }
-        let socket = &self.open.socket;
+        let socket = &self.intake.inlet(self.class).socket;
         let error = match socket.receive(self.staging.chunks_exact_mut(stride).take(asked)) {
             Ok(messages) => {
                 self.announced -= messages.len();
@@ -153,8 +169,12 @@ impl Receiver {
             let Some(delivery) = &mut self.current else {
                 let Some(message) = self.staged.pop() else { return };
                 self.current = Delivery::of(message, &mut self.staging).ok();
-                if self.current.is_none() {
-                    add(&self.open.counters.receive_errors, 1);
+                match &self.current {
+                    Some(Delivery { segments, .. }) if segments.count() > 1 => {
+                        self.intake.note_segment(segments.head_len(), segments.payload_len());
+                    }
+                    Some(_) => {}
+                    None => add(&self.open.counters.receive_errors, 1),
                 }
                 continue;
             };

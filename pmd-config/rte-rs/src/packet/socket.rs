@@ -1,8 +1,6 @@
 //! The system calls of a packet socket.
 
 use crate::errno::Errno;
-use crate::mbuf::Mbuf;
-use crate::offload::VIRTIO_HEADER_LEN;
 use crate::queue::BURST;
 use arrayvec::ArrayVec;
 use libc::{SOL_PACKET, SOL_SOCKET, c_int, iovec, mmsghdr, socklen_t};
@@ -24,6 +22,14 @@ pub(super) struct Message {
     pub(super) bytes: Range<usize>,
     /// The outer VLAN tag, which the kernel strips from every frame.
     pub(super) tag: Option<[u8; 4]>,
+}
+
+/// A message for [`Socket::send`].
+#[derive(Debug)]
+pub(super) struct Outgoing<'m, P> {
+    /// The virtio header, and any bytes of the frame that come before `parts`.
+    pub(super) header: &'m [u8],
+    pub(super) parts: P,
 }
 
 /// The `PACKET_AUXDATA` control message, the only one that the socket requests.
@@ -131,6 +137,13 @@ impl Socket {
         Ok(value)
     }
 
+    /// Has the socket receive only the frames that a classic BPF program accepts.
+    pub(super) fn attach_filter(&self, program: &mut [libc::sock_filter]) -> Result<(), Errno> {
+        let len = u16::try_from(program.len()).unwrap_or(0);
+        let program = libc::sock_fprog { len, filter: program.as_mut_ptr() };
+        self.set(SOL_SOCKET, libc::SO_ATTACH_FILTER, &program)
+    }
+
     /// Binds to the interface with this index, to receive frames of `protocol`; protocol 0 receives none.
     pub(super) fn bind(&self, index: u32, protocol: c_int) -> Result<(), Errno> {
         #[expect(clippy::cast_possible_truncation, reason = "both have 16 bits")]
@@ -204,25 +217,32 @@ impl Socket {
         Ok(messages.collect())
     }
 
-    /// Sends at most [`BURST`] frames from the front, and returns their number. An error refers to the first frame.
-    pub(super) fn send(&self, frames: &[Mbuf]) -> Result<usize, Errno> {
-        static NO_OFFLOADS: [u8; VIRTIO_HEADER_LEN] = [0; VIRTIO_HEADER_LEN];
+    /// Sends messages from the front, which have at most [`BURST`] parts together, and returns their number. An error
+    /// refers to the first message.
+    pub(super) fn send<'m>(
+        &self,
+        messages: impl Iterator<Item = Outgoing<'m, impl Iterator<Item = &'m [u8]>>>,
+    ) -> Result<usize, Errno> {
         let vector = |bytes: &[u8]| iovec {
             iov_base: bytes.as_ptr().cast_mut().cast(),
             iov_len: bytes.len(),
         };
-        // A multi-segment frame is passed as an empty one, which the kernel rejects.
-        let whole = |frame: &Mbuf| vector(if frame.segments() == 1 { frame.bytes() } else { &[] });
-        let pairs = frames.iter().take(BURST).map(|frame| [vector(&NO_OFFLOADS), whole(frame)]);
-        let mut pairs: ArrayVec<[iovec; 2], BURST> = pairs.collect();
+        let mut vectors = ArrayVec::<iovec, { 2 * BURST }>::new();
         let mut headers = ArrayVec::<mmsghdr, BURST>::new();
-        for pair in &mut pairs {
-            let mut header = mmsghdr::zeroed();
-            (header.msg_hdr.msg_iov, header.msg_hdr.msg_iovlen) = (pair.as_mut_ptr(), 2);
-            headers.push(header);
+        for Outgoing { header, parts } in messages {
+            let (before, mut message) = (vectors.len(), mmsghdr::zeroed());
+            vectors.push(vector(header));
+            vectors.extend(parts.map(vector));
+            message.msg_hdr.msg_iovlen = vectors.len() - before;
+            headers.push(message);
+        }
+        let mut next = vectors.as_mut_ptr();
+        for message in &mut headers {
+            message.msg_hdr.msg_iov = next;
+            next = next.wrapping_add(message.msg_hdr.msg_iovlen);
         }
         let count = u32::try_from(headers.len()).unwrap_or(0);
-        // SAFETY: the socket is open; each of `count` headers points to bytes that outlive the call
+        // SAFETY: the socket is open; each of `count` headers points to vectors and bytes that outlive the call
         // and that the kernel only reads.
         check(unsafe { libc::sendmmsg(self.as_raw(), headers.as_mut_ptr(), count, 0) })
     }

@@ -1,7 +1,9 @@
 //! Tests with containers on veths that have the kernel's default offloads. The containers' own stacks validate the
 //! frames.
 
-use crate::support::{Port, TIMEOUT, World, enter_new_netns, ip};
+use crate::support::{
+    Port, TIMEOUT, World, enter_new_netns, ip, is_linux_at_least, kernel_received,
+};
 use arrayvec::ArrayVec;
 use etherparse::{PacketBuilder, VlanId};
 use nix::sys::socket::{self, AddressFamily, MsgFlags, SockFlag, SockType, sockopt};
@@ -64,9 +66,7 @@ impl Cable {
     /// Number of extra frames created by segmentation: the frames that the first device delivered, minus those that the
     /// kernel passed to it.
     fn segments_made(&self) -> u64 {
-        let table = std::fs::read_to_string("/proc/thread-self/net/dev").unwrap();
-        let row = table.lines().find_map(|line| line.trim_start().strip_prefix("v1:")).unwrap();
-        let given: u64 = row.split_whitespace().nth(1).unwrap().parse().unwrap();
+        let given = kernel_received("v1");
         self.one.device.statistics().unwrap().received_frames.saturating_sub(given)
     }
 
@@ -126,9 +126,7 @@ fn tcp_in_container_vxlan_passes_between_containers() {
 
 /// Whether the kernel is Linux 6.2 or later. Earlier kernels cannot pass UDP super-frames to a packet socket.
 fn kernel_describes_udp_segmentation() -> bool {
-    let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap();
-    let numbers = release.split(['.', '-']).map_while(|part| part.parse().ok());
-    numbers.collect::<Vec<u32>>() >= vec![6, 2]
+    is_linux_at_least(6, 2)
 }
 
 #[test]

@@ -1,11 +1,12 @@
 //! Devices with a kernel interface behind them: a packet socket on a veth, and a tap.
 
 use crate::support::{
-    Port, TIMEOUT, World, enter_new_netns, frame, frames, ip, ip_fragment, service_tagged,
+    Port, TIMEOUT, World, enter_new_netns, frame, frames, ip, ip_fragment, park_until_frame,
+    service_tagged,
 };
 use arrayvec::ArrayVec;
-use rte_rs::{BURST, DeviceSpec, LinkState, MacSource, Mbuf, Parker, Unparked};
-use std::time::{Duration, Instant};
+use rte_rs::{BURST, DeviceSpec, LinkState, MacSource, Mbuf};
+use std::time::Instant;
 
 fn veth(world_mtu: u16) -> (World, DeviceSpec, DeviceSpec) {
     enter_new_netns();
@@ -54,26 +55,16 @@ fn frame_ends_a_park() {
     let (world, v0, v1) = veth(1500);
     let (mut v0, mut v1) = (world.start(&v0), world.start(&v1));
     v0.wait_for(LinkState::Up);
-    let (parker, sent) = (Parker::default(), frames(1500));
-    parker.enable().unwrap();
-    let park = |port: &Port, timeout| parker.park(std::iter::once(&port.rx), timeout);
-    // The error that a socket keeps from a link that was down ends a park too.
-    let deadline = Instant::now() + TIMEOUT;
-    while park(&v1, Duration::from_millis(1)) == Unparked::Queue {
-        assert!(Instant::now() < deadline, "the queue never becomes idle");
-    }
+    park_until_frame(&world, &mut v0, &mut v1, &frame(60, &[]));
+}
 
-    let mut burst: ArrayVec<Mbuf, BURST> = world.pool.frame(&sent[0]).into_iter().collect();
-    std::thread::scope(|scope| {
-        scope.spawn(|| {
-            // The pause makes it likely that the other thread blocks. The outcome is the same if it does not.
-            std::thread::sleep(Duration::from_millis(50));
-            v0.tx.transmit(&mut burst);
-        });
-        // Longer than a test may run, so that a lost wake-up fails it.
-        assert_eq!(park(&v1, Duration::from_secs(3600)), Unparked::Queue);
-    });
-    assert_eq!(account_for(&mut v1, 1), sent[..1]);
+#[test]
+fn frame_from_the_kernel_ends_a_park_on_a_tap() {
+    let (world, ..) = veth(1500);
+    let mut tap = world.start(&DeviceSpec::tap("t0", "t0", MacSource::Random).unwrap());
+    let mut kernel = world.start(&DeviceSpec::af_packet("t0").unwrap());
+    tap.wait_for(LinkState::Up);
+    park_until_frame(&world, &mut kernel, &mut tap, &frame(60, &[]));
 }
 
 #[test]

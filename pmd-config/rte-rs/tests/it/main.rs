@@ -9,9 +9,11 @@
 )]
 
 mod containers;
+mod control_frames;
 mod eal;
 mod kernel_devices;
 mod memif_peers;
+mod merging;
 mod pools;
 mod shared_memory;
 mod software_devices;

@@ -4,7 +4,7 @@ use arrayvec::ArrayVec;
 use nix::sched::{CloneFlags, unshare};
 use rte_rs::{
     BURST, Device, DeviceConfig, DeviceSpec, Eal, EalOptions, LcoreThread, LinkState, Mbuf,
-    Mempool, PoolOptions, RxQueue, TxQueue, data_room_for_mtu,
+    Mempool, Parker, PoolOptions, RxQueue, TxQueue, Unparked, data_room_for_mtu,
 };
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -23,6 +23,46 @@ pub(crate) fn enter_new_netns() {
 pub(crate) fn ip(args: &str) {
     let output = Command::new("ip").args(args.split_whitespace()).output().unwrap();
     assert!(output.status.success(), "ip {args}: {}", String::from_utf8_lossy(&output.stderr));
+}
+
+/// The number of messages that the kernel has received on `interface`. A super-frame is one.
+pub(crate) fn kernel_received(interface: &str) -> u64 {
+    let table = std::fs::read_to_string("/proc/thread-self/net/dev").unwrap();
+    let name = format!("{interface}:");
+    let row = table.lines().find_map(|line| line.trim_start().strip_prefix(&name)).unwrap();
+    row.split_whitespace().nth(1).unwrap().parse().unwrap()
+}
+
+pub(crate) fn is_linux_at_least(major: u32, minor: u32) -> bool {
+    let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap();
+    let numbers = release.split(['.', '-']).map_while(|part| part.parse::<u32>().ok());
+    numbers.ge([major, minor])
+}
+
+/// Checks that a thread can park on the idle queue of `to`, and that `frame` ends the park and is then received.
+#[track_caller]
+pub(crate) fn park_until_frame(world: &World, from: &mut Port, to: &mut Port, frame: &[u8]) {
+    let parker = Parker::default();
+    parker.enable().unwrap();
+    assert!(Parker::supports(std::iter::once(&to.rx)));
+    let park = |timeout| parker.park(std::iter::once(&to.rx), timeout);
+    // The error that a socket keeps from a link that was down ends a park too.
+    let deadline = Instant::now() + TIMEOUT;
+    while park(Duration::from_millis(1)) == Unparked::Queue {
+        assert!(Instant::now() < deadline, "the queue never becomes idle");
+    }
+
+    let mut burst: ArrayVec<Mbuf, BURST> = world.pool.frame(frame).into_iter().collect();
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            // The pause makes it likely that the other thread blocks. The outcome is the same if it does not.
+            std::thread::sleep(Duration::from_millis(50));
+            from.tx.transmit(&mut burst);
+        });
+        // Longer than a test may run, so that a lost wake-up fails it. A tap's signal may end the first park.
+        assert!((0..2).any(|_| park(Duration::from_secs(3600)) == Unparked::Queue));
+    });
+    assert_eq!(crate::kernel_devices::account_for(to, 1), [frame]);
 }
 
 /// An EAL and a pool with buffers for frames of an MTU.

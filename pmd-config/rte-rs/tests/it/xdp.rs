@@ -1,7 +1,9 @@
 //! XDP sockets on a veth.
 
 use crate::kernel_devices::{account_for, send};
-use crate::support::{Port, World, enter_new_netns, frame, frames, ip, service_tagged};
+use crate::support::{
+    Port, World, enter_new_netns, frame, frames, ip, park_until_frame, service_tagged,
+};
 use arrayvec::ArrayVec;
 use rte_rs::{Device, DeviceConfig, DeviceSpec, LinkState, XdpMode};
 use std::process::Command;
@@ -57,6 +59,13 @@ fn xdp_preserves_tags_and_close_restores_interface() {
         );
         assert_eq!(world.pool.available(), world.pool.capacity());
     }
+}
+
+#[test]
+fn frame_ends_a_park_on_xdp_sockets() {
+    let world = veth(1500, 3);
+    let (mut v0, mut v1) = ends(&world);
+    park_until_frame(&world, &mut v1, &mut v0, &frame(60, &[]));
 }
 
 #[test]

@@ -9,6 +9,7 @@ use arrayvec::ArrayVec;
 use dpdk_sys::rte_mbuf;
 use libc::xdp_desc;
 use std::mem::MaybeUninit;
+use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -42,6 +43,16 @@ impl Receiver {
             self.channels.rotate_left(1);
         }
         count
+    }
+
+    /// The sockets, one of which is readable when a frame has arrived.
+    pub(crate) fn descriptors(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
+        self.channels.iter().map(|channel| channel.socket.descriptor())
+    }
+
+    /// Whether frames wait for [`receive`](Self::receive) to have the kernel send them.
+    pub(crate) fn has_backlog(&self) -> bool {
+        self.channels.iter().any(|channel| channel.has_backlog.load(Ordering::Acquire))
     }
 
     fn receive_from(&self, channel: &Channel, slots: &mut [MaybeUninit<*mut rte_mbuf>]) -> usize {
