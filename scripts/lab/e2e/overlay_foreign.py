@@ -3,6 +3,7 @@
 from ..netns import PATIENCE
 from ..parts import IS_THOROUGH, Part
 from .judge import tshark_fields
+from .kernel_offloads import check_offloads
 from .overlay import VNI, Overlay
 
 PART = Part(thorough_in_ci=True)
@@ -11,6 +12,7 @@ PART = Part(thorough_in_ci=True)
 def run(report):
     _kernel(report)
     if IS_THOROUGH:
+        check_offloads(report)
         _open_vswitch(report, "vxlan")
     _open_vswitch(report, "gre")
 
