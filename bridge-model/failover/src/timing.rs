@@ -28,8 +28,8 @@ pub struct Timing {
     /// The stall threshold: 10 ms. A member that did not run for longer than this does not treat the other members'
     /// silence in that time as a failure.
     pub stall: Duration,
-    /// How long arbiters still acknowledge hosts that have not applied a new generation, so that they can compile it: 2
-    /// s.
+    /// How long arbiters still acknowledge hosts that have not applied a new generation, so that they can learn of it: 2
+    /// s. A host that then compiles it gets [longer](Self::longest_compile).
     pub grace: Duration,
     /// The silence after which a member counts as gone, for proposals only: 50 ms.
     pub gone: Duration,
@@ -138,6 +138,12 @@ impl Timing {
     pub const LEADERLESS: Duration = ms(1000);
     /// The longest interval between two repeats of a failure notice.
     pub const NOTICE_REPEAT: Duration = ms(1000);
+
+    /// How long arbiters wait for a host that knows a new generation to apply it. After that its control thread counts
+    /// as hung.
+    pub fn longest_compile(&self) -> Duration {
+        ms(60_000) + self.slack * 3
+    }
 
     /// How long a heartbeat path may be silent before a member stops relying on it when proposing assignments.
     pub fn path_silent(&self) -> Duration {

@@ -140,9 +140,10 @@ impl Inputs {
             || next.members != old.members
             || next.segments != old.segments;
         let is_back = |(member, view): (&NodeId, &PeerView)| {
-            let is_repaired =
-                view.claimed == old.generation && !view.given_up.is_subset(&view.unusable);
-            view.is_steady && (is_repaired || self.doubted.contains(member))
+            // A member that has not applied this generation would only be late for the next one too.
+            let is_current = view.is_steady && view.claimed == old.generation;
+            let is_repaired = !view.given_up.is_subset(&view.unusable);
+            is_current && (is_repaired || self.doubted.contains(member))
         };
         differs || self.view.iter().any(is_back)
     }

@@ -335,6 +335,19 @@ trunks:
     }
 
     #[test]
+    fn fenced_member_is_readmitted_only_after_it_has_applied_the_assignment() {
+        let mut state = state(&TRIO);
+        for generation in [0, 1] {
+            let assignment = next_assignment(&state, &overview(3, generation)).unwrap();
+            grant(&mut state, assignment);
+        }
+        let mut seen = Overview { doubted: [NodeId(2)].into(), ..overview(3, 2) };
+        assert!(next_assignment(&state, &seen).is_some());
+        seen.view.get_mut(&NodeId(2)).unwrap().claimed = Generation(1);
+        assert_eq!(next_assignment(&state, &seen), None);
+    }
+
+    #[test]
     fn leases_begin_only_when_all_gateways_are_up() {
         let state = state(&TRIO);
         let mut overview = overview(3, 0);

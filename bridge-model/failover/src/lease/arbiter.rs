@@ -29,6 +29,27 @@ impl DeadTimer {
     }
 }
 
+/// The time in which hosts that have not applied the current generation are still acknowledged.
+#[derive(Clone, Copy, Debug)]
+struct Grace {
+    end: Duration,
+    /// The latest `end`.
+    limit: Duration,
+}
+
+impl Grace {
+    fn new(now: Duration, assignments: &Assignments, timing: &Timing) -> Self {
+        let end = now + timing.grace;
+        // After the last assignment the static election resumes by the clock, so the old leases must end on time.
+        let has_arbiters = assignments.current().has_arbiters();
+        Self { end, limit: if has_arbiters { now + timing.longest_compile() } else { end } }
+    }
+
+    fn prolong(&mut self, until: Duration) {
+        self.end = until.clamp(self.end, self.limit);
+    }
+}
+
 /// One member's state as an arbiter.
 #[derive(Debug)]
 pub(super) struct Arbiter {
@@ -38,8 +59,8 @@ pub(super) struct Arbiter {
     /// Whether this process was also an arbiter in the previous assignment generation, and so knows the acks and fences
     /// that it issued then.
     remembers: bool,
-    /// When the arbiter stops acknowledging hosts that have not applied the current generation.
-    grace_end: Duration,
+    /// `None` once it has ended. It never resumes, because other hosts act on the raised `floor`.
+    grace: Option<Grace>,
     /// The oldest assignment generation whose hosts are still acknowledged.
     floor: Generation,
     /// The running timers, keyed by the fence that their expiry causes.
@@ -57,7 +78,7 @@ impl Arbiter {
             incarnation,
             assignments: None,
             remembers: false,
-            grace_end: Duration::ZERO,
+            grace: None,
             floor: Generation(0),
             dead_timers: BTreeMap::new(),
             fenced: Vec::new(),
@@ -103,8 +124,9 @@ impl Arbiter {
             assignments.generation()
         };
         self.floor = first;
-        let Timing { grace, dead_interval: interval, .. } = Self::of_both_assignments(&assignments);
-        self.grace_end = now + grace;
+        let timing = Self::of_both_assignments(&assignments);
+        let interval = timing.dead_interval;
+        self.grace = Some(Grace::new(now, &assignments, &timing));
         self.fenced.retain(|fence| fence.generation >= first);
         self.version = self.version.wrapping_add(1);
         let running = std::mem::take(&mut self.dead_timers);
@@ -174,12 +196,18 @@ impl Arbiter {
         {
             self.fence(&assignments, member, heartbeat.claimed);
         }
-        let is_waited_for = heartbeat.claimed >= self.floor || now < self.grace_end;
+        let is_waited_for =
+            heartbeat.claimed >= self.floor || self.grace.is_some_and(|grace| now < grace.end);
         if !is_waited_for || !(admitted || was_admitted) {
             return None;
         }
         self.restart_dead_timers(now, &assignments, heartbeat);
         let is_clean = |generation| !self.fenced.contains(&Fence { member, generation });
+        // To fence a host for a slow compile would cause the next assignment, and so the next compile.
+        let is_compiling = heartbeat.committed >= generation && heartbeat.claimed < generation;
+        if let Some(grace) = self.grace.as_mut().filter(|_| is_compiling && is_clean(generation)) {
+            grace.prolong(now + Self::of_both_assignments(&assignments).grace);
+        }
         let high = is_arbiter_now && admitted && is_clean(generation);
         let low = old
             .filter(|assignment| was_admitted && is_clean(assignment.generation))
@@ -199,7 +227,7 @@ impl Arbiter {
         let Some(assignments) = self.assignments.clone().filter(|_| self.is_active()) else {
             return;
         };
-        if now >= self.grace_end {
+        if self.grace.take_if(|grace| now >= grace.end).is_some() {
             self.floor = assignments.generation();
         }
         let expired = self.dead_timers.iter().filter(|(_, timer)| now >= timer.expires);
@@ -219,7 +247,7 @@ impl Arbiter {
     pub(super) fn due(&self) -> Option<Duration> {
         let assignments = self.assignments.as_deref().filter(|_| self.is_active())?;
         let silence = self.dead_timers.values().map(|timer| timer.expires).min();
-        let grace = (self.floor < assignments.generation()).then_some(self.grace_end);
+        let grace = self.grace.filter(|_| self.floor < assignments.generation()).map(|it| it.end);
         [silence, grace].into_iter().flatten().min()
     }
 

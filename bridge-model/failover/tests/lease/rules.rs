@@ -355,6 +355,34 @@ fn g_restarted_arbiter_is_inactive_until_an_assignment_names_it() {
     assert!(arbiter.acknowledges(heartbeat));
 }
 
+/// Returns for how long the witness acknowledges member 1, which runs the first generation and knows `committed`,
+/// after it has learned of `next`. Its floor must stay down for as long, and no longer.
+fn patience(next: Assignment, committed: u64) -> Duration {
+    let (mut arbiter, step) = (Member::new(3, 1), 20 * MS);
+    arbiter.event(Event::Committed(Arc::new(Assignments::new(next, Some(first_assignment(1))))));
+    arbiter.event(Event::Applied(Generation(2)));
+    let begin = arbiter.now;
+    loop {
+        let heartbeat = Heartbeat { committed: Generation(committed), ..arbiter.heartbeat(1) };
+        let (is_acknowledged, waited) = (arbiter.acknowledges(heartbeat), arbiter.now - begin);
+        arbiter.wait(step);
+        let floor = arbiter.sent.first().unwrap().floor;
+        assert_eq!(floor, Generation(if is_acknowledged { 1 } else { 2 }), "after {waited:?}");
+        if !is_acknowledged {
+            return waited;
+        }
+    }
+}
+
+#[test]
+fn arbiter_waits_for_a_compile_unless_it_hangs_or_the_leases_end() {
+    let timing = Timing::default();
+    assert_eq!(patience(first_assignment(2), 1), timing.grace, "it does not follow the log");
+    assert_eq!(patience(first_assignment(2), 2), timing.longest_compile());
+    let last = Assignment { arbiters: Arbiters::none(), ..first_assignment(2) };
+    assert_eq!(patience(last, 2), timing.grace, "the static election resumes by the clock");
+}
+
 #[test]
 fn stale_misaddressed_or_replayed_heartbeat_is_ignored() {
     let mut arbiter = Member::new(3, 1);

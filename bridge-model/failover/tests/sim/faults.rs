@@ -154,6 +154,8 @@ pub(crate) enum Class {
     Rack,
     /// Two gateways reach only each other on the underlay, or their only other peer is off.
     LostPeers,
+    /// One event calls for new assignments while [compiles are slow](crate::slow_compiles).
+    SlowCompiles,
 }
 
 /// The gateways expected to forward at the end of a run, among those that run, have a trunk and are not drained.
@@ -214,7 +216,9 @@ impl Class {
             Self::Port | Self::PortAndOther | Self::PortAmidChanges => {
                 &[Layout::Pair, Layout::Trio, Layout::Stp]
             }
-            Self::Storm | Self::Links => &[Layout::Pair, Layout::Pair, Layout::Trio],
+            Self::Storm | Self::Links | Self::SlowCompiles => {
+                &[Layout::Pair, Layout::Pair, Layout::Trio]
+            }
             Self::AfterRepair => &[Layout::Pair, Layout::Pair, Layout::Mlag, Layout::Stp],
             Self::TwoDrains => &[Layout::Trio],
             Self::Rack => &[Layout::Trio, Layout::Quad],
@@ -321,6 +325,9 @@ impl Plan {
             None if class == Class::LostPeers => crate::peers::write_faults(&mut plan, random),
             None if matches!(layout, Layout::Ring | Layout::Span) => {
                 tree::write_faults(&mut plan, seed, random);
+            }
+            None if class == Class::SlowCompiles => {
+                crate::slow_compiles::write_faults(&mut plan, seed, random)
             }
             None if class == Class::Rack => racks::write_faults(&mut plan, random),
             None => Script::write(&mut plan, random),

@@ -58,6 +58,8 @@ mod silence;
 #[cfg(test)]
 mod site;
 #[cfg(test)]
+mod slow_compiles;
+#[cfg(test)]
 mod status;
 #[cfg(test)]
 mod support;

@@ -354,6 +354,9 @@ impl World {
                 if matches!(task, Task::Switch(..)) && self.has(host, &[Kind::SlowWorkers]) {
                     delay += self.random.below(30 * MS);
                 }
+                if matches!(task, Task::Publish) && self.has(host, &[Kind::SlowCompiles]) {
+                    delay += crate::slow_compiles::draw(&self.plan, &mut self.random);
+                }
                 self.at(self.now + delay, SimEvent::Task(host, Some(run), task));
             }
             Output::Send(to, task) => self.send_by_management(host, to, task),

@@ -103,6 +103,8 @@ pub(crate) enum Kind {
     Noise(u64),
     /// Each of the host's workers switches to new tables up to 30 ms late.
     SlowWorkers,
+    /// Each compile of the host outlasts the grace time of the arbiters.
+    SlowCompiles,
     /// The host neither receives nor proposes log entries, while its heartbeats pass.
     LogStall,
     /// The operator sets these timers in the site, and restores the previous ones when the fault ends.
