@@ -3,6 +3,7 @@
 //! Each step rewrites the part of the tables that an [`Extent`] names. A full compile takes the same steps over empty
 //! tables.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -15,7 +16,10 @@ use super::passes::notes::Notes;
 use super::passes::{
     flood_groups, interfaces, lags, loop_probes, mirrors, ports, static_macs, switchover, underlay,
 };
-use super::resolve::{Extent, Inputs, Local, Peers, Underlay, has_same_peers, has_same_structure};
+use super::resolve::{
+    Extent, Inputs, Local, Peers, Underlay, VtepFinder, VtepLists, has_same_peers,
+    has_same_structure,
+};
 use crate::topology::{Topology, VlanSet};
 use crate::types::{Fid, Name, PortId};
 
@@ -30,12 +34,13 @@ pub fn compile(
     Ok(Compilation::new(topology, view, numbering)?.compiled().clone())
 }
 
-/// Whether the table of bridge ports has room for `site` on the host of `view`. This only counts, so it is cheap.
+/// Whether the table of bridge ports has room for `site` on the host of `view`. This builds no tables, so it is cheap.
 pub(super) fn has_room_for(site: &Topology, view: &HostView, numbering: &Numbering) -> bool {
     let site = &*view.fabric.merge_into(site);
     let underlay = Underlay::new(site, view, None, &mut numbering.clone());
     let extent = Extent::whole(site, &view.host);
-    Plan::without_peers(&Local::new(site, view, &extent, underlay, &mut BTreeMap::new())).is_ok()
+    let local = Local::new(site, view, &extent, underlay, &mut BTreeMap::new());
+    Plan::of_routes(&local, VtepFinder::default()).is_ok()
 }
 
 /// A compiled site, from which a changed site can be compiled incrementally.
@@ -43,6 +48,8 @@ pub(super) fn has_room_for(site: &Topology, view: &HostView, numbering: &Numberi
 pub struct Compilation {
     /// The site, merged with the objects that a controller adds.
     site: Topology,
+    /// The site as it was given, if that differs.
+    unmerged: Option<Topology>,
     view: HostView,
     numbering: Numbering,
     peers: Arc<Peers>,
@@ -60,6 +67,7 @@ struct Output {
     classes: TrunkClasses,
     /// The ports that are not tunnel peers.
     local_ports: Vec<PortId>,
+    vteps: VtepLists,
     notes: Notes,
 }
 
@@ -117,7 +125,15 @@ impl Compilation {
     ) -> Result<Self, CompileError> {
         // Build the site's index first, so that the merged site inherits it.
         site.index();
-        let site = &*view.fabric.merge_into(site);
+        // Merging costs as much as the controller has pairs of bridge and VTEP.
+        let is_merged =
+            |old: &&Self| old.view.fabric == view.fabric && old.unmerged.as_ref() == Some(site);
+        let merged = match previous.filter(is_merged) {
+            Some(old) => Cow::Owned(old.site.clone()),
+            None => view.fabric.merge_into(site),
+        };
+        let unmerged = matches!(merged, Cow::Owned(_)).then(|| site.clone());
+        let (site, last) = (&*merged, previous);
         let previous = previous.filter(|old| has_same_structure(old.inputs(), site, view));
         let same_peers = previous.filter(|old| has_same_peers(old.inputs(), site, view));
         let mut next = numbering.clone();
@@ -135,11 +151,22 @@ impl Compilation {
         let mut output = previous.map(|old| old.output.clone()).unwrap_or_default();
         if !is_unaffected {
             let local = Local::new(site, view, &extent, underlay, &mut output.elected);
-            output.update(&local, previous, &mut next)?;
+            let finder = last.map(|old| VtepFinder::after(&old.output.vteps, old.inputs(), inputs));
+            let plan = Plan::new(&local, finder.unwrap_or_default())?;
+            output.update(&local, &plan, previous, &mut next)?;
         }
         numbering.clone_from(&next);
         let (site, view, bridge_count) = (site.clone(), view.clone(), extent.bridges.len());
-        Ok(Self { site, view, numbering: next, peers, output, bridge_count, is_unaffected })
+        Ok(Self {
+            site,
+            unmerged,
+            view,
+            numbering: next,
+            peers,
+            output,
+            bridge_count,
+            is_unaffected,
+        })
     }
 }
 
@@ -147,11 +174,12 @@ impl Output {
     fn update(
         &mut self,
         local: &Local<'_>,
+        plan: &Plan,
         previous: Option<&Compilation>,
         numbering: &mut Numbering,
     ) -> Result<(), CompileError> {
-        let plan = Plan::new(local)?;
         plan.assign_ids(local, numbering)?;
+        plan.keep_vteps(local, &mut self.vteps);
         if let Some(previous) = previous {
             self.clear_extent(local.extent, previous);
         }

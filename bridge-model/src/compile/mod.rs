@@ -9,7 +9,7 @@
 //! | 2 | `resolve::underlay_paths` | the tunnel peers and the paths to them |
 //! | 3 | `resolve::recompile_extent` | the bridges and VIDs that a change can affect |
 //! | 4 | `failover`, `resolve::local_ports` | the DF roles, this host's ports and the VIDs that each forwards |
-//! | 5 | `passes::learning_domains`, `numbering` | the planned bridge ports and standby entries, and stable IDs |
+//! | 5 | `resolve::vteps`, `passes::learning_domains`, `numbering` | the planned bridge ports and standby entries, and stable IDs |
 //! | 6 | `passes::{underlay, ports}` | the tables of underlay links, peers and ports |
 //! | 7 | `passes::{learning_domains, flood_groups}` | the tables of learning domains, VNIs and flood groups |
 //! | 8 | `passes::{interfaces, reserved}` | the classes of arriving frames |
@@ -38,10 +38,10 @@ pub use numbering::{BridgePortKey, Domain, Location, Numbering, ReroutedSegment,
 pub use output::{
     BridgePort, BridgePortRoute, Class, CompileError, Compiled, Encapsulation, FailedOver,
     FidTable, FloodGroup, FloodGroups, Hosts, ISOLATED_GROUP, InterfaceTable, LagTable,
-    MirrorTable, NameHash, Note, PathTable, PeerTable, PortTable, ProbedBridgePort, ProbedPort,
-    PseudowireTable, PushTags, RateLimitTable, Redirect, Relay, ReservedAction, ReservedTable,
-    SegmentSources, SegmentTable, Standby, StaticMacs, SwitchoverRole, SwitchoverTable,
-    TUNNEL_GROUP, Tables, TaggedClasses, TransitClasses, TransitGap, TransitGaps,
+    MirrorTable, NameHash, Note, PathTable, PeerPorts, PeerTable, PortTable, ProbedBridgePort,
+    ProbedPort, PseudowireTable, PushTags, RateLimitTable, Redirect, Relay, ReservedAction,
+    ReservedTable, SegmentSources, SegmentTable, Standby, StaticMacs, SwitchoverRole,
+    SwitchoverTable, TUNNEL_GROUP, Tables, TaggedClasses, TransitClasses, TransitGap, TransitGaps,
     UnderlayLinkTable, UnderlayTable, VidClasses, VniTable, probe_source,
 };
 pub use over_limit::fit;

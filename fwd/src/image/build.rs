@@ -116,7 +116,12 @@ impl Image {
         check_limit("interfaces", tables.interfaces.len(), BridgePortImage::MAX_INTERFACES)?;
         check_limit("learning domains", tables.fids.len(), MAX_FIDS)?;
         let has_little_waste = |image: &Arc<Self>| {
-            image.source.waste <= TOLERATED_WASTE + image.source.bridge_ports / 2
+            let Source { tables: before, bridge_ports, waste, .. } = &*image.source;
+            let changed = tables.fids.changed(&before.fids).filter_map(|at| image.fids.get(at));
+            let mut replaced: Vec<_> = changed.map(|fid| fid.bridge_ports).collect();
+            replaced.dedup();
+            let replaced: usize = replaced.iter().map(|range| range.numbers().count()).sum();
+            waste + replaced <= TOLERATED_WASTE + bridge_ports / 2
         };
         let Some(previous) = parts.previous.take().filter(has_little_waste) else {
             return Self::encode(tables, None, &mut parts);

@@ -75,7 +75,7 @@ pub(super) fn row(
     segments: u8,
 ) -> Result<Vec<u16>, ImageError> {
     let mut row = vec![0; peers];
-    for (peer, bridge_port) in &bridge.bridge_ports {
+    for (peer, bridge_port) in bridge.bridge_ports.entries() {
         let slot = row.get_mut(peer.index());
         *slot.ok_or_else(|| dangling(format!("VNI {vni}"), "peer", peer))? = bridge_port.0;
     }

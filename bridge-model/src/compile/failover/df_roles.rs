@@ -127,10 +127,23 @@ impl<'a> Granted<'a> {
                 VlanId::all().filter(|vid| self.previous_pair(*vid) != old.previous_pair(*vid)),
             );
         }
+        if (self.hosts, &self.failed) != (old.hosts, &old.failed) {
+            let differs = |member: NodeId| self.state_of(member) != old.state_of(member);
+            let pairs =
+                |vid| [self.table.and_then(|table| table.pair(vid)), self.previous_pair(vid)];
+            vids.extend(VlanId::all().filter(|vid| {
+                pairs(*vid).into_iter().flatten().flat_map(DfPair::holders).any(differs)
+            }));
+        }
         if self.pending_host != old.pending_host {
             vids.add(self.switchover.map_or(&none, |(switchover, _)| switchover));
         }
         vids
+    }
+
+    /// The name of a member, and whether it has failed.
+    fn state_of(&self, member: NodeId) -> Option<(&'a Name, bool)> {
+        self.hosts.get(&member).map(|host| (host, self.failed.contains(host)))
     }
 
     /// The hosts of all current and previous DF pairs.

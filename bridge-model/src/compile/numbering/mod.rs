@@ -7,6 +7,7 @@
 mod flush_scope;
 mod keys;
 mod ports;
+mod vteps;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use crate::types::{BridgePortId, Fid, Name, SharedMap, VlanId};
 pub use flush_scope::Scope;
 pub(super) use keys::trunk_port_key;
 pub use keys::{BridgePortKey, Domain};
+pub(super) use vteps::{VtepIds, VtepKeys, WantedVteps, interleave};
 
 /// The user-visible names behind a (fid, bridge port ID) pair.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,8 +84,10 @@ struct DomainIds {
     domain: Domain,
     retired: bool,
     pool: Pool,
+    /// The bridge ports other than `vteps`.
     by_key: BTreeMap<BridgePortKey, BridgePortId>,
     by_id: BTreeMap<BridgePortId, BridgePortKey>,
+    vteps: Arc<VtepIds>,
     /// The port through which each segment is currently reached.
     segments: BTreeMap<BridgePortId, Name>,
     retired_ports: BTreeSet<BridgePortId>,
@@ -94,6 +98,42 @@ struct DomainIds {
 impl DomainIds {
     fn fids(&self, first: Fid) -> impl Iterator<Item = Fid> + use<> {
         (first.0..=first.0 + (self.domain.width() - 1)).map(Fid)
+    }
+
+    fn key(&self, id: BridgePortId) -> Option<&BridgePortKey> {
+        self.by_id.get(&id).or_else(|| self.vteps.key(id))
+    }
+
+    /// The number of bridge ports that have an ID.
+    fn count(&self) -> usize {
+        self.by_key.len() + self.vteps.assigned()
+    }
+
+    /// Gives an ID to each of `port_keys` and of the VTEPs that has none, in the order of their keys.
+    fn assign_missing<P>(
+        &mut self,
+        port_keys: &BTreeMap<BridgePortKey, P>,
+    ) -> Result<(), CompileError> {
+        let Self { domain, pool, by_key, by_id, vteps, retired_ports, .. } = self;
+        let mut take = || {
+            pool.take(BridgePortId::MAX.0).map(BridgePortId).ok_or_else(|| {
+                let (owner, retired) = (domain.owner().clone(), retired_ports.len());
+                CompileError::BridgePortIdsExhausted { owner, retired }
+            })
+        };
+        let lacks_ids = vteps.assigned() < vteps.keys().len();
+        let steps: Vec<_> = interleave(vteps.keys(), port_keys).collect();
+        for (before, other) in steps {
+            if lacks_ids {
+                Arc::make_mut(vteps).assign(before, &mut take)?;
+            }
+            if let Some((port_key, _)) = other.filter(|(key, _)| !by_key.contains_key(*key)) {
+                let id = take()?;
+                by_key.insert(port_key.clone(), id);
+                by_id.insert(id, port_key.clone());
+            }
+        }
+        Ok(())
     }
 
     /// Whether the domain has exactly these bridge ports, and reaches its segments through the same ports.
@@ -154,13 +194,19 @@ impl Numbering {
         domain: &Domain,
         port_key: &BridgePortKey,
     ) -> Option<BridgePortId> {
-        self.fids.get(&self.fid_of(domain)?)?.by_key.get(port_key).copied()
+        let ids = self.fids.get(&self.fid_of(domain)?)?;
+        ids.by_key.get(port_key).copied().or_else(|| ids.vteps.id(port_key))
+    }
+
+    /// The IDs of the external VTEPs of a domain.
+    pub(super) fn vtep_ids(&self, fid: Fid) -> Option<&VtepIds> {
+        Some(&self.fids.get(&fid)?.vteps)
     }
 
     /// Resolves a fid and bridge port ID to names. Returns `None` if they are not in use.
     pub fn locate(&self, fid: Fid, bridge_port: BridgePortId) -> Option<Location> {
         let (first, ids) = self.domain_ids(fid)?;
-        let port_key = ids.by_id.get(&bridge_port).filter(|_| !ids.retired)?;
+        let port_key = ids.key(bridge_port).filter(|_| !ids.retired)?;
         let payload_vid = VlanId::new(fid.0 - first.0).ok();
         let (vid, inner_vid) = match port_key {
             BridgePortKey::Access(_) | BridgePortKey::Peer(_) => (payload_vid, None),
@@ -211,7 +257,7 @@ impl Numbering {
         bridge_port: BridgePortId,
     ) -> bool {
         let ids = self.domain_ids(fid).map(|(_, ids)| ids).filter(|n| !n.retired);
-        let port_key = ids.and_then(|ids| Some((&ids.domain, ids.by_id.get(&bridge_port)?)));
+        let port_key = ids.and_then(|ids| Some((&ids.domain, ids.key(bridge_port)?)));
         port_key.is_some_and(|(domain, port_key)| scope.covers(topology, domain, port_key))
     }
 
@@ -226,9 +272,19 @@ impl Numbering {
     pub fn retire(&mut self, topology: &Topology, scope: &Scope) -> Vec<(Fid, BridgePortId)> {
         let mut retired = Vec::new();
         for (&first, ids) in &self.fids.clone() {
-            for bridge_port in &self.retire_bridge_ports(first, |port_key| {
-                scope.covers(topology, &ids.domain, port_key)
-            }) {
+            let covers = |port_key: &BridgePortKey| scope.covers(topology, &ids.domain, port_key);
+            let mut gone = self.retire_bridge_ports(first, covers);
+            // Only the scope of a port tells one VTEP from another.
+            let vteps = match (scope, ids.vteps.keys()) {
+                (Scope::Port(port), _) => ids.vteps.position_of(port),
+                (_, keys) if keys.first().is_some_and(covers) => 0..keys.len(),
+                _ => 0..0,
+            };
+            if !vteps.is_empty() {
+                gone.extend(self.retire_vteps(first, |ids| ids.retire(vteps)));
+                gone.sort_unstable();
+            }
+            for bridge_port in &gone {
                 retired.extend(ids.fids(first).map(|fid| (fid, *bridge_port)));
             }
         }
@@ -301,7 +357,7 @@ impl Numbering {
     ) -> impl Iterator<Item = &'a Domain> {
         let both =
             before.fids.diff(&self.fids).into_iter().filter_map(|(_, was, now)| was.zip(now));
-        both.filter(|(was, now)| was.by_key.len() != now.by_key.len()).map(|(_, now)| &now.domain)
+        both.filter(|(was, now)| was.count() != now.count()).map(|(_, now)| &now.domain)
     }
 
     /// Retires the bridge ports of `fid` that match the predicate, and returns their IDs in ascending order.
@@ -327,6 +383,21 @@ impl Numbering {
         gone
     }
 
+    /// Changes the VTEPs of `fid`, and retires the IDs that `change` returns.
+    fn retire_vteps(
+        &mut self,
+        fid: Fid,
+        change: impl FnOnce(&mut VtepIds) -> Vec<BridgePortId>,
+    ) -> Vec<BridgePortId> {
+        let Some(ids) = self.fids.get_mut(&fid) else { return Vec::new() };
+        let gone = change(Arc::make_mut(&mut ids.vteps));
+        if !gone.is_empty() {
+            ids.retired_ports.extend(&gone);
+            self.unswept.insert(fid, ());
+        }
+        gone
+    }
+
     /// Retires a whole fid, so that its bridge ports need no separate sweep.
     pub(super) fn retire_domain(&mut self, domain: &Domain) {
         if let Some(fid) = self.domains.remove(domain)
@@ -335,13 +406,14 @@ impl Numbering {
             ids.retired = true;
             ids.by_key.clear();
             ids.by_id.clear();
+            ids.vteps = Arc::default();
             ids.retired_ports.clear();
             self.unswept.insert(fid, ());
         }
     }
 
-    /// Assigns IDs to exactly the given bridge ports of a domain. Known ones keep their IDs, and those not given are
-    /// retired. `port` returns the port through which each is reached.
+    /// Assigns IDs to exactly the given bridge ports and `vteps` of a domain. Known ones keep their IDs, and those not
+    /// given are retired. `port` returns the port through which each is reached.
     ///
     /// A bridge port loses its ID, and so its MAC entries, when its port has `moved` or its learning is disabled
     /// (`unlearned`). It also loses its ID when learning is re-enabled, which makes MAC sync repeat the other hosts'
@@ -352,12 +424,17 @@ impl Numbering {
         port_keys: &BTreeMap<BridgePortKey, P>,
         port: impl Fn(&P) -> &Name,
         unlearned: BTreeSet<BridgePortKey>,
+        vteps: WantedVteps<'_>,
         moved: &BTreeSet<Name>,
     ) -> Result<(), CompileError> {
         let fid = self.fid_of(domain).map_or_else(|| self.allocate_fid(domain), Ok)?;
-        if port_keys.len() > usize::from(BridgePortId::MAX.0) {
-            let (owner, count) = (domain.owner().clone(), port_keys.len());
-            return Err(CompileError::TooManyBridgePorts { owner, count });
+        let count = port_keys.len() + vteps.keys.len();
+        if count > usize::from(BridgePortId::MAX.0) {
+            return Err(CompileError::TooManyBridgePorts { owner: domain.owner().clone(), count });
+        }
+        let has_same_vteps = self.fids[&fid].vteps.matches(vteps, moved);
+        if !has_same_vteps {
+            self.retire_vteps(fid, |ids| ids.follow(vteps, moved));
         }
         let toggled = &self.fids[&fid].unlearned ^ &unlearned;
         let retired = self.retire_bridge_ports(fid, |port_key| {
@@ -365,22 +442,15 @@ impl Numbering {
                 || toggled.contains(port_key)
                 || port_key.port().is_some_and(|port| moved.contains(port))
         });
-        let is_same =
-            retired.is_empty() && toggled.is_empty() && self.fids[&fid].matches(port_keys, &port);
+        let is_same = has_same_vteps
+            && retired.is_empty()
+            && toggled.is_empty()
+            && self.fids[&fid].matches(port_keys, &port);
         if !is_same && let Some(ids) = self.fids.get_mut(&fid) {
             ids.unlearned = unlearned;
-            for port_key in port_keys.keys() {
-                if ids.by_key.contains_key(port_key) {
-                    continue;
-                }
-                let number = ids.pool.take(BridgePortId::MAX.0).ok_or_else(|| {
-                    CompileError::BridgePortIdsExhausted {
-                        owner: domain.owner().clone(),
-                        retired: ids.retired_ports.len(),
-                    }
-                })?;
-                ids.by_key.insert(port_key.clone(), BridgePortId(number));
-                ids.by_id.insert(BridgePortId(number), port_key.clone());
+            ids.assign_missing(port_keys)?;
+            if !has_same_vteps {
+                Arc::make_mut(&mut ids.vteps).index();
             }
             let segments = port_keys.iter().filter(|(port_key, _)| port_key.port().is_none());
             let by_number = segments
@@ -414,6 +484,7 @@ impl Numbering {
                 pool: Pool::default(),
                 by_key: BTreeMap::new(),
                 by_id: BTreeMap::new(),
+                vteps: Arc::default(),
                 segments: BTreeMap::new(),
                 retired_ports: BTreeSet::new(),
                 unlearned: BTreeSet::new(),

@@ -30,6 +30,6 @@ pub use standby::{FailedOver, Standby};
 pub use switchover::{SwitchoverRole, SwitchoverTable};
 pub use tables::Tables;
 pub use underlay::{
-    Encapsulation, FloodGroup, FloodGroups, PathTable, PeerTable, SegmentSources, SegmentTable,
-    UnderlayLinkTable, UnderlayTable, VniTable,
+    Encapsulation, FloodGroup, FloodGroups, PathTable, PeerPorts, PeerTable, SegmentSources,
+    SegmentTable, UnderlayLinkTable, UnderlayTable, VniTable,
 };

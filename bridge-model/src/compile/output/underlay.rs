@@ -152,9 +152,38 @@ pub struct VniTable {
     /// Whether the bridge is administratively up.
     pub is_up: bool,
     /// The bridge port of each peer in this domain. Frames from other peers are not accepted.
-    pub bridge_ports: BTreeMap<PeerId, BridgePortId>,
+    pub bridge_ports: PeerPorts,
     /// The bridge's Ethernet segments, keyed by the segment ID with which hosts mark tunnelled frames.
     pub segments: BTreeMap<SegmentId, SegmentTable>,
+}
+
+/// A map from peers to their bridge ports. It is a sorted array, because a gateway can have a million entries in all.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PeerPorts(Vec<(PeerId, BridgePortId)>);
+
+impl PeerPorts {
+    /// The entries, by ascending peer.
+    pub fn entries(&self) -> &[(PeerId, BridgePortId)] {
+        &self.0
+    }
+
+    /// The bridge port of a peer.
+    pub fn get(&self, peer: &PeerId) -> Option<&BridgePortId> {
+        Some(&self.0[self.0.binary_search_by(|(one, _)| one.cmp(peer)).ok()?].1)
+    }
+
+    /// Whether a peer has a bridge port.
+    pub fn contains_key(&self, peer: &PeerId) -> bool {
+        self.get(peer).is_some()
+    }
+}
+
+impl From<Vec<(PeerId, BridgePortId)>> for PeerPorts {
+    fn from(mut entries: Vec<(PeerId, BridgePortId)>) -> Self {
+        // The stable sort is the one that profits from long ascending runs.
+        entries.sort_by_key(|(peer, _)| peer.0);
+        Self(entries)
+    }
 }
 
 /// An Ethernet segment, as seen by tunnelled frames that are marked with its segment ID.

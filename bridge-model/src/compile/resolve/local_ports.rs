@@ -258,12 +258,12 @@ impl<'a> Local<'a> {
         hosts.filter_map(|host| self.usable_peer(host, bridge))
     }
 
-    /// The peer of this name, unless it is down or quarantined from `bridge`.
+    /// The host of this name as a peer, unless it is down or quarantined from `bridge`.
     pub(crate) fn usable_peer(&self, name: &Name, bridge: &Name) -> Option<PeerId> {
         let HostView { peers_down, quarantine, .. } = self.view;
         let is_usable = !peers_down.contains(name)
             && !quarantine.excludes(name, bridge)
-            && self.topology.tunnels.get(name).is_none_or(|tunnel| tunnel.admin.is_up());
+            && !self.topology.tunnels.contains_key(name);
         self.underlay.peer_id(name).filter(|_| is_usable)
     }
 

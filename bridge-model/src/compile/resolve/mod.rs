@@ -6,7 +6,9 @@ mod local_ports;
 mod pseudowires;
 mod recompile_extent;
 mod underlay_paths;
+mod vteps;
 
 pub(super) use local_ports::{Lease, Local, LocalAccess, LocalTrunk, bridge_domain};
 pub(super) use recompile_extent::{Extent, Inputs, has_same_peers, has_same_structure};
 pub(super) use underlay_paths::{LocalLink, LocalPeer, Peers, Underlay};
+pub(super) use vteps::{VtepFinder, VtepLists, Vteps};

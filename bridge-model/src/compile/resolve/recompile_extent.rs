@@ -239,11 +239,10 @@ pub(crate) fn has_same_structure(old: Inputs<'_>, site: &Topology, view: &HostVi
         blocked: _,
         fabric: _,
     } = old.view;
-    let [old_leases, new_leases] = [leases, &view.leases].map(|leases| {
-        let Leases { hosts, fenced, trunk_down, assignments: _, open: _, switchover: _ } =
-            leases.as_ref()?;
-        Some((hosts, fenced, trunk_down))
-    });
+    let had_leases = matches!(
+        leases,
+        Some(Leases { assignments: _, hosts: _, open: _, fenced: _, trunk_down: _, switchover: _ })
+    );
     (hosts, tunnel_zones, failover) == (&site.hosts, &site.tunnel_zones, &site.failover)
         && (gateway_bridges, lags, trunks) == (&site.gateway_bridges, &site.lags, &site.trunks)
         && (host, interfaces, system_id) == (&view.host, &view.interfaces, &view.system_id)
@@ -251,7 +250,7 @@ pub(crate) fn has_same_structure(old: Inputs<'_>, site: &Topology, view: &HostVi
         && *left_out == view.left_out
         && (passed_over, withdrawn_trunks) == (&view.passed_over, &view.withdrawn_trunks)
         && *withdrawn_vids == view.withdrawn_vids
-        && old_leases == new_leases
+        && had_leases == view.leases.is_some()
 }
 
 /// Whether two inputs of the same structure have the same peers too.

@@ -100,7 +100,14 @@ impl Dice {
                 view.blocked.entry(self.name(&PORTS)).or_default().add(vid, DropReason::LoopCut);
             }
             5 | 6 => view.blocked.clear(),
-            7 => drop(numbering.retire(site, &Scope::Port(self.name(&PORTS)))),
+            7 => {
+                let scopes = [
+                    Scope::Port(self.name(&PORTS)),
+                    Scope::Port(Name::of_peer(&self.name(&PEERS))),
+                    Scope::Bridge(self.name(&BRIDGES)),
+                ];
+                numbering.retire(site, &scopes[self.below(3)]);
+            }
             8 => view.interfaces[self.below(3)].link = [Link::Up, Link::Down][self.below(2)],
             9 => {
                 let vni = Vni::new([5000, 5001, 9][self.below(3)]).unwrap();
@@ -112,7 +119,14 @@ impl Dice {
 
     fn change_leases(&mut self, leases: &mut Leases) {
         let gateway = self.name(&GATEWAYS);
-        match self.below(3) {
+        match self.below(6) {
+            3 => leases.fenced = (0..self.below(3)).map(|_| self.name(&HOSTS)).collect(),
+            4 => leases.trunk_down = [(gateway, self.name(&HOSTS))].into(),
+            5 => {
+                let absent = self.name(&HOSTS);
+                leases.hosts = (0..).map(NodeId).zip(HOSTS.map(name)).collect();
+                leases.hosts.retain(|_, host| *host != absent || self.below(2) == 0);
+            }
             0 => drop(leases.open.insert(gateway, [self.vid(), self.vid()].into_iter().collect())),
             1 => {
                 leases.switchover =
@@ -209,6 +223,23 @@ fn incremental_compile_rebuilds_only_the_affected_bridge() {
         }),
     ];
     assert_eq!(changes.map(|one| (one.bridge_count(), one.is_unaffected())), [(1, false); 4]);
+}
+
+#[test]
+fn failure_of_a_member_rebuilds_only_the_bridges_of_its_vlans() {
+    let mut pairs = [("h", None); 40];
+    pairs[6] = ("a", Some("h"));
+    let count = |change: fn(&mut Leases)| {
+        let (site, mut numbering) = (gateways("lease"), Numbering::default());
+        let mut view = leased("h", &pairs, &[1, 2]);
+        let first = Compilation::new(&site, &view, &mut numbering).unwrap();
+        change(view.leases.as_mut().unwrap());
+        first.next(&site, &view, &mut numbering).unwrap().bridge_count()
+    };
+    assert_eq!(count(|leases| leases.fenced = [name("a")].into()), 1);
+    assert_eq!(count(|leases| leases.trunk_down = [(name("gw"), name("a"))].into()), 1);
+    assert_eq!(count(|leases| leases.fenced = [name("witness")].into()), 0);
+    assert_eq!(count(|leases| drop(leases.hosts.insert(NodeId(9), name("new")))), 0);
 }
 
 #[test]

@@ -258,7 +258,13 @@ fn c3_down_peer_is_removed_from_all_bridges_but_keeps_its_port_id() {
     let found = compiled(&topology(SITE), &view);
     assert_eq!(flood(&found, "web"), ["p1"]);
     let underlay = &found.tables.underlay;
-    assert!(underlay.vnis.values().all(|vni| vni.bridge_ports.keys().all(|peer| peer.0 == 1)));
+    assert!(
+        underlay.vnis.values().all(|vni| vni
+            .bridge_ports
+            .entries()
+            .iter()
+            .all(|(peer, _)| peer.0 == 1))
+    );
     let port =
         |peer: &str| found.tables.ports.iter().position(|p| p.name == Name::of_peer(&name(peer)));
     for (peer, id) in ["a", "b", "far"].iter().zip(&underlay.peers) {
@@ -278,7 +284,8 @@ fn c4_every_local_bridge_has_vni_entry_even_when_down() {
     let vnis = |text: &str| -> Vec<(u32, bool, usize)> {
         let found = site(text);
         let vnis = found.tables.underlay.vnis.iter();
-        vnis.map(|(vni, table)| (vni.get(), table.is_up, table.bridge_ports.len())).collect()
+        vnis.map(|(vni, table)| (vni.get(), table.is_up, table.bridge_ports.entries().len()))
+            .collect()
     };
     assert_eq!(vnis(SITE), [(5001, true, 2), (5002, true, 1)]);
     assert_eq!(
@@ -292,12 +299,10 @@ fn c4_every_local_bridge_has_vni_entry_even_when_down() {
     assert!(web.transparent);
     // The bridge ports are the same in each learning domain of a transparent bridge.
     let tagged = &found.tables.fids[web.fid.index() + 100];
-    assert!(
-        web.bridge_ports.values().all(|m| matches!(
-            tagged.bridge_ports[m.index()].route,
-            BridgePortRoute::Tunnel { .. }
-        ))
-    );
+    assert!(web.bridge_ports.entries().iter().all(|(_, m)| matches!(
+        tagged.bridge_ports[m.index()].route,
+        BridgePortRoute::Tunnel { .. }
+    )));
 }
 
 #[test]
@@ -359,7 +364,7 @@ fn in_large_site_bridge_has_only_peers_with_a_port_in_it() {
     let tables = &found.tables;
     assert_eq!((tables.underlay.peers.len(), tables.underlay.vnis.len()), (63, 4094));
     for vni in tables.underlay.vnis.values() {
-        assert_eq!(vni.bridge_ports.len(), 3);
+        assert_eq!(vni.bridge_ports.entries().len(), 3);
         assert_eq!(tables.fids[vni.fid.index()].flood.len(), 4);
     }
 }

@@ -81,11 +81,14 @@ fn check_bridge_ports(tables: &Tables, down: &BTreeSet<Name>) {
         assert_eq!(ports + seen.len(), fid.flood.len(), "a port is not flooded to");
     }
     for (vni, table) in &tables.underlay.vnis {
-        for (peer, bridge_port) in &table.bridge_ports {
+        for (peer, bridge_port) in table.bridge_ports.entries() {
             let route = tables.fids[table.fid.index()].bridge_ports[bridge_port.index()].route;
             assert_eq!(route, BridgePortRoute::Tunnel { peer: *peer, vni: *vni });
         }
-        assert!(table.is_up || table.bridge_ports.is_empty(), "a bridge that is down has peers");
+        assert!(
+            table.is_up || table.bridge_ports.entries().is_empty(),
+            "a bridge that is down has peers"
+        );
     }
 }
 

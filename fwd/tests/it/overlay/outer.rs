@@ -99,7 +99,9 @@ fn addressing(
     let bridges: Vec<(u32, usize)> = underlay
         .vnis
         .iter()
-        .flat_map(|(vni, bridge)| bridge.bridge_ports.keys().map(|peer| (vni.get(), peer.index())))
+        .flat_map(|(vni, bridge)| {
+            bridge.bridge_ports.entries().iter().map(|(peer, _)| (vni.get(), peer.index()))
+        })
         .collect();
     if !underlay.peers.is_empty() && !random.one_in(8) {
         let mut peer = random.pick(&underlay.peers.iter().cloned().collect::<Vec<_>>());

@@ -8,31 +8,38 @@ mod standby;
 mod vnis;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use self::mac_policies::Policies;
-use self::planned_port::{Egress, PlannedPort, push_tags};
+use self::planned_port::{Egress, PlannedPort, PlannedVteps, push_tags};
 use self::port_object::PortObject;
 use super::flood_groups;
 use crate::compile::input::HostView;
-use crate::compile::numbering::{BridgePortKey, Domain, Numbering, trunk_port_key};
+use crate::compile::numbering::{
+    BridgePortKey, Domain, Numbering, VtepIds, VtepKeys, WantedVteps, interleave, trunk_port_key,
+};
 use crate::compile::output::{
     BridgePort, BridgePortRoute, CompileError, FidTable, ISOLATED_GROUP, PushTags, Redirect,
     TUNNEL_GROUP, Tables,
 };
-use crate::compile::resolve::{Lease, Local, LocalPeer, bridge_domain};
+use crate::compile::resolve::{Lease, Local, LocalPeer, VtepFinder, VtepLists, bridge_domain};
 use crate::topology::{Ageing, Bridge, LinkKey, MacPolicy, RedundancyMode, VlanSet};
 use crate::types::{Name, PeerId, SegmentId, Vni};
 
 /// The learning domains being compiled, with their bridge ports, keyed by name.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Plan {
+    /// The bridge ports other than `vteps`.
     domains: BTreeMap<Domain, BTreeMap<BridgePortKey, PlannedPort>>,
+    vteps: BTreeMap<Domain, PlannedVteps>,
 }
 
 impl Plan {
-    pub(crate) fn new(local: &Local<'_>) -> Result<Self, CompileError> {
-        let mut plan = Self::without_peers(local)?;
-        plan.add_peers(local);
+    pub(crate) fn new<'a>(
+        local: &'a Local<'_>,
+        finder: VtepFinder<'a>,
+    ) -> Result<Self, CompileError> {
+        let mut plan = Self::of_routes(local, finder)?;
         let policies = Policies::new(local.topology);
         plan.set_policies(&policies);
         for (domain, bridge_ports) in &mut plan.domains {
@@ -41,23 +48,18 @@ impl Plan {
         Ok(plan)
     }
 
-    /// Plans all but the tunnel peers. Those are only counted, because a short site can have millions of pairs of
-    /// peer and bridge, which would exhaust the memory before the image refuses them.
-    pub(crate) fn without_peers(local: &Local<'_>) -> Result<Self, CompileError> {
-        let mut plan = Self { domains: BTreeMap::new() };
+    /// Plans all but the MAC policies and the standby entries.
+    pub(crate) fn of_routes<'a>(
+        local: &'a Local<'_>,
+        finder: VtepFinder<'a>,
+    ) -> Result<Self, CompileError> {
+        let mut plan = Self::default();
         plan.add_access_ports(local);
         plan.add_links(local);
         plan.add_transit(local);
         plan.add_remote_segments(local);
-        let limit = HostView::BRIDGE_PORTS_MAX;
-        let planned = plan.domains.values().map(|bridge_ports| bridge_ports.len() + 1).sum();
-        let bridges = plan.domains.keys().filter_map(|domain| tunnelled_bridge(local, domain));
-        let mut peers = bridges.flat_map(|(bridge, _)| peers_of(local, bridge));
-        let at_most = plan.domains.len() * local.underlay.peers.list.len();
-        let fits = |room| at_most <= room || peers.nth(room).is_none();
-        let is_within = limit.checked_sub(planned).is_some_and(fits);
-        drop(peers);
-        if is_within { Ok(plan) } else { Err(CompileError::TooManyBridgePortsInAll { limit }) }
+        plan.add_peers(local, finder)?;
+        Ok(plan)
     }
 
     fn set_policies(&mut self, policies: &Policies<'_>) {
@@ -65,6 +67,9 @@ impl Plan {
             for (port_key, planned) in bridge_ports {
                 planned.policy = policies.policy_for(domain, port_key);
             }
+        }
+        for (domain, vteps) in &mut self.vteps {
+            vteps.policy = policies.policy_for(domain, &vteps.list.keys[0]);
         }
     }
 
@@ -142,13 +147,49 @@ impl Plan {
         }
     }
 
-    /// Adds the other hosts and external VTEPs to each bridge that they share with this host.
-    fn add_peers(&mut self, local: &Local<'_>) {
+    /// Adds the other hosts and external VTEPs to each bridge that they share with this host. It stops at the limit,
+    /// because a short site can have millions of pairs of peer and bridge, which would exhaust the memory before the
+    /// image refuses them.
+    fn add_peers<'a>(
+        &mut self,
+        local: &'a Local<'_>,
+        mut finder: VtepFinder<'a>,
+    ) -> Result<(), CompileError> {
+        let limit = HostView::BRIDGE_PORTS_MAX;
+        let mut count = 0;
         for (domain, bridge_ports) in &mut self.domains {
-            let Some((bridge, vni)) = tunnelled_bridge(local, domain) else { continue };
-            for (id, peer) in peers_of(local, bridge) {
-                let planned = PlannedPort::new(Egress::Tunnel { peer: id, vni }, &peer.port);
-                bridge_ports.insert(BridgePortKey::Peer(peer.port.clone()), planned);
+            if let Some((bridge, vni)) = tunnelled_bridge(local, domain) {
+                for (id, peer) in hosts_of(local, bridge) {
+                    let planned = PlannedPort::new(Egress::Tunnel { peer: id, vni }, &peer.port);
+                    bridge_ports.insert(BridgePortKey::Peer(peer.port.clone()), planned);
+                }
+                let list = finder.find(local, &bridge.name, vni);
+                count += list.peers.len();
+                if !list.peers.is_empty() {
+                    let planned = PlannedVteps { list, vni, policy: MacPolicy::OPEN };
+                    self.vteps.insert(domain.clone(), planned);
+                }
+            }
+            count += bridge_ports.len() + 1;
+            if count > limit {
+                return Err(CompileError::TooManyBridgePortsInAll { limit });
+            }
+        }
+        Ok(())
+    }
+
+    /// Replaces the lists of the bridges that are compiled.
+    pub(crate) fn keep_vteps(&self, local: &Local<'_>, lists: &mut VtepLists) {
+        for bridge in &local.extent.bridges {
+            let planned = self.vteps.get(&bridge_domain(local, bridge));
+            match planned.map(|planned| (planned.vni, Arc::clone(&planned.list))) {
+                Some((vni, list)) => {
+                    let is_kept = |(of, kept): &(Vni, _)| *of == vni && Arc::ptr_eq(kept, &list);
+                    if !lists.get(bridge).is_some_and(is_kept) {
+                        lists.insert(bridge.clone(), (vni, list));
+                    }
+                }
+                None => drop(lists.remove(bridge)),
             }
         }
     }
@@ -193,11 +234,20 @@ impl Plan {
                 numbering.retire_domain(&domain);
             }
         }
+        let none = WantedVteps { keys: &VtepKeys::default(), is_unlearned: false };
         for (domain, bridge_ports) in &self.domains {
+            let vteps = self.vteps.get(domain).map_or(none, PlannedVteps::wanted);
             let unlearned = bridge_ports.iter().filter(|(_, planned)| !planned.policy.learns());
             let unlearned: BTreeSet<BridgePortKey> =
                 unlearned.map(|(port_key, _)| port_key.clone()).collect();
-            numbering.assign(domain, bridge_ports, |planned| &planned.port, unlearned, &moved)?;
+            numbering.assign(
+                domain,
+                bridge_ports,
+                |planned| &planned.port,
+                unlearned,
+                vteps,
+                &moved,
+            )?;
         }
         Ok(())
     }
@@ -207,7 +257,8 @@ impl Plan {
         let Tables { fids, underlay, .. } = tables;
         for (domain, bridge_ports) in &self.domains {
             let Some(fid) = numbering.fid_of(domain) else { continue };
-            let mut table = fid_table(local, numbering, domain, bridge_ports);
+            let vteps = self.vteps.get(domain).zip(numbering.vtep_ids(fid));
+            let mut table = fid_table(local, numbering, domain, bridge_ports, vteps);
             if !table.is_transit
                 && let Some(bridge) = local.topology.bridges.get(domain.owner())
             {
@@ -230,9 +281,8 @@ fn tunnelled_bridge<'a>(local: &Local<'a>, domain: &Domain) -> Option<(&'a Bridg
     Some((bridge, bridge.vni?))
 }
 
-/// The peers that a bridge sends to: hosts with a port or VLAN link in it, and external VTEPs that carry it. Peers that
-/// are down are skipped.
-fn peers_of<'l>(
+/// The other hosts that a bridge sends to: those with a port or VLAN link in it, unless they are down.
+fn hosts_of<'l>(
     local: &'l Local<'_>,
     bridge: &Bridge,
 ) -> impl Iterator<Item = (PeerId, &'l LocalPeer)> {
@@ -242,8 +292,7 @@ fn peers_of<'l>(
     if local.view.fabric.assigns_vni(bridge) {
         hosts.clear();
     }
-    let names = hosts.into_iter().chain(local.index.tunnels_of_bridge(&bridge.name));
-    let ids = names.filter_map(|name| local.usable_peer(name, &bridge.name));
+    let ids = hosts.into_iter().filter_map(|name| local.usable_peer(name, &bridge.name));
     ids.map(|id| (id, &local.underlay.peers.list[id.index()]))
 }
 
@@ -265,6 +314,7 @@ fn fid_table(
     numbering: &Numbering,
     domain: &Domain,
     planned: &BTreeMap<BridgePortKey, PlannedPort>,
+    vteps: Option<(&PlannedVteps, &VtepIds)>,
 ) -> FidTable {
     let bridge = match domain {
         Domain::Bridge(name) | Domain::Transparent(name) => local.topology.bridges.get(name),
@@ -277,11 +327,17 @@ fn fid_table(
         redirect: Redirect::Never,
         policy: MacPolicy::OPEN,
     };
-    let mut bridge_ports = vec![unused];
+    let mut bridge_ports = vec![unused; vteps.map_or(1, |(_, ids)| ids.id_limit())];
     let (mut flood, mut standby, mut rate_limits) = (Vec::new(), Vec::new(), Vec::new());
     let mut source_guards = Vec::new();
-    let mut tunnel_mtu: Option<u16> = None;
-    for (port_key, planned) in planned {
+    let (mut tunnel_mtu, mut vtep_keys, mut vtep_ids) = (None, &[][..], &[][..]);
+    if let Some((vteps, ids)) = vteps {
+        (tunnel_mtu, vtep_keys, vtep_ids) = (vteps.list.mtu, &vteps.list.keys[..], ids.ids());
+        vteps.write(vtep_ids, &mut bridge_ports);
+    }
+    for (before, other) in interleave(vtep_keys, planned) {
+        flood.extend_from_slice(&vtep_ids[before]);
+        let Some((port_key, planned)) = other else { break };
         let number = numbering.bridge_port_id(domain, port_key);
         let (Some(bridge_port), Some(found)) = (number, planned.bridge_port(numbering)) else {
             continue;

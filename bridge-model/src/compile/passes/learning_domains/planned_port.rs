@@ -1,10 +1,12 @@
 //! A bridge port as planned by name, before IDs are assigned.
 
-use crate::compile::numbering::Numbering;
+use std::sync::Arc;
+
+use crate::compile::numbering::{Numbering, WantedVteps};
 use crate::compile::output::{
     BridgePort, BridgePortRoute, PushTags, Redirect, Standby, TUNNEL_GROUP,
 };
-use crate::compile::resolve::{Local, LocalTrunk};
+use crate::compile::resolve::{Local, LocalTrunk, Vteps};
 use crate::topology::{LinkKey, MacPolicy, TrunkPort};
 use crate::types::{BridgePortId, InterfaceId, Name, PeerId, SegmentId, VlanId, Vni};
 
@@ -74,6 +76,34 @@ impl PlannedPort {
         let PlannedStandby { link, becomes, is_native } = self.standby.as_deref()?;
         let replacement = BridgePort { policy: self.policy, ..becomes.bridge_port(numbering)? };
         Some(Standby { link: link.clone(), id, replacement, is_native: *is_native })
+    }
+}
+
+/// The bridge ports of a learning domain that lead to external VTEPs. They differ only in their peer.
+#[derive(Debug)]
+pub(super) struct PlannedVteps {
+    /// Never empty.
+    pub(super) list: Arc<Vteps>,
+    pub(super) vni: Vni,
+    pub(super) policy: MacPolicy,
+}
+
+impl PlannedVteps {
+    pub(super) fn wanted(&self) -> WantedVteps<'_> {
+        WantedVteps { keys: &self.list.keys, is_unlearned: !self.policy.learns() }
+    }
+
+    /// Stores each bridge port under its ID.
+    pub(super) fn write(&self, ids: &[BridgePortId], bridge_ports: &mut [BridgePort]) {
+        for (id, &peer) in ids.iter().zip(&self.list.peers) {
+            bridge_ports[id.index()] = BridgePort {
+                route: BridgePortRoute::Tunnel { peer, vni: self.vni },
+                split_horizon: TUNNEL_GROUP,
+                segment: SegmentId::NONE,
+                redirect: Redirect::Never,
+                policy: self.policy,
+            };
+        }
     }
 }
 

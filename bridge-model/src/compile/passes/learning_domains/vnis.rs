@@ -4,7 +4,7 @@ use crate::compile::numbering::{BridgePortKey, Numbering};
 use crate::compile::output::{BridgePortRoute, FidTable, SegmentSources, SegmentTable, VniTable};
 use crate::compile::resolve::{Local, bridge_domain};
 use crate::topology::{Bridge, LinkKey};
-use crate::types::{BridgePortId, Name, SegmentId, Vni};
+use crate::types::{Name, SegmentId, Vni};
 
 /// Builds the VNI table of a bridge. The flood list of `table` must still include every peer.
 pub(super) fn build(
@@ -16,10 +16,12 @@ pub(super) fn build(
     local.underlay.joined_host()?;
     let domain = bridge_domain(local, &bridge.name);
     let (vni, fid) = bridge.vni.zip(numbering.fid_of(&domain))?;
-    let peer = |bridge_port: &BridgePortId| match table.bridge_ports[bridge_port.index()].route {
-        BridgePortRoute::Tunnel { peer, .. } => Some((peer, *bridge_port)),
-        BridgePortRoute::Port { .. } | BridgePortRoute::Retired => None,
-    };
+    let mut peers = Vec::with_capacity(table.flood.len());
+    for &id in &table.flood {
+        if let BridgePortRoute::Tunnel { peer, .. } = table.bridge_ports[id.index()].route {
+            peers.push((peer, id));
+        }
+    }
     let segments = local.index.links_of_bridge(&bridge.name).filter_map(|key| {
         let segment = Some(local.segment_id(key)).filter(|id| *id != SegmentId::NONE)?;
         let bridge_port = numbering.bridge_port_id(&domain, &BridgePortKey::segment(key))?;
@@ -33,7 +35,7 @@ pub(super) fn build(
         transparent: bridge.transparent,
         dot1q_tunnel: bridge.dot1q_tunnel,
         is_up: bridge.admin.is_up(),
-        bridge_ports: table.flood.iter().filter_map(peer).collect(),
+        bridge_ports: peers.into(),
         segments: segments.collect(),
     };
     Some((vni, table))

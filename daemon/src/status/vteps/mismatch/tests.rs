@@ -58,7 +58,10 @@ fn check(reason: DropReason, rows: &[(Stray, &'static [&'static str], &str, &str
     let web = site.tables.underlay.vnis.get(&Vni::new(5001).unwrap()).unwrap();
     for (packet, working, home, expected) in rows {
         let home = vteps(&site).find(|vtep| vtep.peer.name.as_str() == *home);
-        let scene = Scene { working, station: home.map(|it| (web.fid, web.bridge_ports[&it.id])) };
+        let scene = Scene {
+            working,
+            station: home.map(|it| (web.fid, *web.bridge_ports.get(&it.id).unwrap())),
+        };
         let verdict = judge(&site, &scene, reason, packet).map_or_else(String::new, |it| {
             let severity = if it.severity == Severity::Warning { "warning" } else { "remark" };
             format!("{severity}: {}", it.message)
