@@ -8,6 +8,7 @@ mod properties;
 mod transit;
 mod underlay_interfaces;
 mod underlay_lags;
+mod vteps;
 
 use bridge_model::compile::{
     BridgePortKey, BridgePortRoute, Class, CompileError, Domain, Location, Numbering, PushTags,
