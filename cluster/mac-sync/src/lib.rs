@@ -12,7 +12,9 @@
 //!   Macs --> receive: a set for each member, checked by its digest
 //! ```
 //!
-//! A member gets only the MACs of the bridges that are [shared](Registry::share) with it.
+//! A member gets only the MACs of the bridges that are [shared](Registry::share) with it. Gateways also
+//! [share](Registry::share_vteps) the MACs behind external VTEPs, whose ports are named by [`Name::of_peer`]. Several
+//! gateways can announce such a MAC at once. Where they disagree, the newer frame wins.
 //!
 //! Every member's announcement is kept, not only the winning one. When the winner is withdrawn the next one takes over
 //! at once, and each member's set can be checked against its digest.
@@ -66,15 +68,15 @@ pub struct PortId(pub u32);
 /// An update to apply to the FDB.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// The MAC is behind the host `owner`, and this is newer than anything learned locally.
+    /// The MAC is behind the host `owner` or an external VTEP, and this is newer than anything learned locally.
     Install {
         /// The MAC's learning domain.
         domain: DomainId,
         /// The MAC address, in the low 48 bits.
         mac: u64,
-        /// The host that the MAC is behind.
+        /// The host that announces the MAC.
         owner: NodeId,
-        /// The owner's port that the MAC is behind.
+        /// The owner's port or tunnel that the MAC is behind.
         port: PortId,
     },
     /// The host `owner` has withdrawn the MAC.
@@ -264,8 +266,23 @@ impl Registry {
     pub fn share(&mut self, peer: NodeId, bridge: &Name) {
         let Some(peer) = self.peers.get_mut(&peer) else { return };
         let bridge = self.names.bridge(bridge);
-        if peer.outbound.scope.add(bridge) && self.own.tally([bridge]).count > 0 {
+        let scope = &mut peer.outbound.scope;
+        if scope.add(bridge) && self.own.tally([bridge], scope.has_vteps).count > 0 {
             peer.outbound.restart();
+            self.restarts += 1;
+        }
+    }
+
+    /// Sets whether a peer gets the MACs behind external VTEPs.
+    pub fn share_vteps(&mut self, peer: NodeId, shares: bool) {
+        let Some(Peer { outbound, .. }) = self.peers.get_mut(&peer) else { return };
+        if std::mem::replace(&mut outbound.scope.has_vteps, shares) == shares {
+            return;
+        }
+        let count = |has_vteps| self.own.tally(outbound.scope.iter(), has_vteps).count;
+        // When the sharing ends, the peer may still lack withdrawals.
+        if !shares || count(true) > count(false) {
+            outbound.restart();
             self.restarts += 1;
         }
     }
@@ -283,25 +300,42 @@ impl Registry {
         self.own.index + self.restarts
     }
 
-    /// Records that a MAC was learned on a local port, or has moved there.
+    /// Records that a MAC was learned on a local port or a shared tunnel, or has moved there.
     pub fn learned(&mut self, now: Duration, domain: DomainId, mac: u64, port: PortId) {
         let key = Key::new(domain.0, mac);
         self.own.learned(&self.names, &mut self.records, now, key, port.0);
     }
 
-    /// Withdraws a local MAC that aged out, was flushed, or was seen elsewhere.
+    /// Records that the FDB has a MAC behind a shared tunnel, since an unknown time. This overrules no announcement.
+    pub fn holds(&mut self, now: Duration, domain: DomainId, mac: u64, tunnel: PortId) {
+        self.own.holds(&self.names, &mut self.records, now, Key::new(domain.0, mac), tunnel.0);
+    }
+
+    /// Withdraws a MAC that aged out or was flushed. If another gateway has it behind a VTEP, it is installed again.
     pub fn gone(&mut self, now: Duration, domain: DomainId, mac: u64) {
         if let Some(record) = self.records.find(Key::new(domain.0, mac)) {
             self.own.gone(&self.names, &mut self.records, now, record);
+            if self.records.winner(record).is_some_and(|(_, port)| self.names.is_vtep(port.0)) {
+                self.records.touch(record, true);
+            }
             self.purge_if_no_peers();
         }
     }
 
-    /// Records that a MAC was learned behind an external VTEP. A VTEP announces no version that could outrank those of
-    /// the members, so their announcements are ignored until they change.
+    /// Withdraws a MAC that was deleted, or seen behind another host. Announcements that have it behind a VTEP are
+    /// ignored until they change.
+    pub fn left(&mut self, now: Duration, domain: DomainId, mac: u64) {
+        if let Some(record) = self.records.find(Key::new(domain.0, mac)) {
+            self.records.outdate(record, |old| self.names.is_vtep(old.port));
+            self.gone(now, domain, mac);
+        }
+    }
+
+    /// Records that a MAC was learned in a place that no member announces, such as a VTEP that is not shared. No
+    /// version outranks those of the members then, so their announcements are ignored until they change.
     pub fn learned_externally(&mut self, now: Duration, domain: DomainId, mac: u64) {
         if let Some(record) = self.records.find(Key::new(domain.0, mac)) {
-            self.records.outdate(record);
+            self.records.outdate(record, |_| true);
             self.gone(now, domain, mac);
         }
     }

@@ -168,6 +168,11 @@ impl Names {
         self.ports.get(id).map(|slot| &slot.name)
     }
 
+    /// Whether a port is the tunnel to an external VTEP.
+    pub(super) fn is_vtep(&self, port: u32) -> bool {
+        self.port_of(port).is_some_and(|name| name.peer().is_some())
+    }
+
     pub(super) fn port_fingerprint(&self, port: u32) -> u64 {
         self.ports.get(port).map_or(0, |slot| slot.fingerprint)
     }

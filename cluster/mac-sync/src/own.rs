@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::names::{Names, fingerprint};
 use super::records::{
-    Announcement, HELD, Key, LAST_SEQUENCE, LIVE, MOVED, NONE, OWN, Records, SENT, Version,
+    Announcement, HELD, Key, LAST_SEQUENCE, LIVE, MOVED, NONE, OWN, Records, SENT, Version, millis,
 };
 
 /// The sentinel that a log entry holds instead of an announcement ID to withdraw all MACs of the port.
@@ -57,8 +57,8 @@ pub(super) struct Own {
     /// Rate-limited announcements that wait for the next second: release time, change number and announcement ID.
     pub(super) held: VecDeque<(Duration, u64, u32)>,
     pub(super) count: u64,
-    /// The tally of each bridge, indexed by bridge ID.
-    tallies: Vec<Tally>,
+    /// The tallies of each bridge, indexed by bridge ID: of the MACs on this host's ports, and of those behind VTEPs.
+    tallies: Vec<[Tally; 2]>,
     /// The highest sequence number in this incarnation among announcements that were removed.
     forgotten: u64,
     moves_per_second: u32,
@@ -115,18 +115,19 @@ impl Own {
         let key = records.key_of(announcement);
         let bridge = names.bridge_of(key.domain()) as usize;
         if self.tallies.len() <= bridge {
-            self.tallies.resize(bridge + 1, Tally::default());
+            self.tallies.resize(bridge + 1, Default::default());
         }
-        let tally = &mut self.tallies[bridge];
+        let tally = &mut self.tallies[bridge][usize::from(names.is_vtep(announcement.port))];
         tally.digest ^= announcement_fingerprint(names, key, announcement);
         for count in [&mut tally.count, &mut self.count] {
             *count = if is_there { *count + 1 } else { count.saturating_sub(1) };
         }
     }
 
-    /// Returns the combined tally of this host's announcements in these bridges.
-    pub(super) fn tally(&self, bridges: impl IntoIterator<Item = u32>) -> Tally {
+    /// Returns the combined tally of this host's announcements in these bridges, with or without those behind VTEPs.
+    pub(super) fn tally(&self, bridges: impl IntoIterator<Item = u32>, has_vteps: bool) -> Tally {
         let tallies = bridges.into_iter().filter_map(|bridge| self.tallies.get(bridge as usize));
+        let tallies = tallies.flat_map(|both| both.iter().take(1 + usize::from(has_vteps)));
         tallies.fold(Tally::default(), |sum, one| Tally {
             count: sum.count + one.count,
             digest: sum.digest ^ one.digest,
@@ -142,13 +143,62 @@ impl Own {
         port: u32,
     ) {
         let record = records.find_or_add(key);
-        let version = self.version_after(records.newest_version(record));
-        let id = if let Some(id) = records.by_owner(record, OWN) {
-            let announcement = *records.announcement(id);
-            if announcement.has(LIVE) && announcement.port == port {
-                return;
+        let is_known = |own: Announcement| own.port == port && own.version != Version::LOWEST;
+        if records.own(record).is_some_and(is_known) {
+            return;
+        }
+        records.record_mut(record).learned = millis(now);
+        self.prevail(names, records, now, record, port);
+    }
+
+    /// Announces a MAC behind a VTEP with the lowest version, unless this host announces it already.
+    pub(super) fn holds(
+        &mut self,
+        names: &Names,
+        records: &mut Records,
+        now: Duration,
+        key: Key,
+        port: u32,
+    ) {
+        let record = records.find_or_add(key);
+        let is_disputed = records.winner(record).is_some_and(|(_, at)| at.0 != port);
+        match records.own(record) {
+            // Only a frame can have moved it from where this host announces it.
+            Some(own) if own.port != port => self.learned(names, records, now, key, port),
+            None if !is_disputed => {
+                self.announce(names, records, now, record, port, Version::LOWEST)
             }
-            if announcement.has(LIVE) {
+            Some(_) | None => {}
+        }
+    }
+
+    /// Announces a MAC with a version above all that are known.
+    pub(super) fn prevail(
+        &mut self,
+        names: &Names,
+        records: &mut Records,
+        now: Duration,
+        record: u32,
+        port: u32,
+    ) {
+        // Not every member hears of MACs behind VTEPs, so the loser of such a move may never withdraw.
+        let is_vtep = names.is_vtep(port);
+        records.outdate(record, |old| old.port != port && (is_vtep || names.is_vtep(old.port)));
+        let version = self.version_after(records.newest_version(record));
+        self.announce(names, records, now, record, port, version);
+    }
+
+    fn announce(
+        &mut self,
+        names: &Names,
+        records: &mut Records,
+        now: Duration,
+        record: u32,
+        port: u32,
+        version: Version,
+    ) {
+        let id = if let Some(id) = records.by_owner(record, OWN) {
+            if records.announcement(id).has(LIVE) {
                 self.count(names, records, id, false);
             }
             self.mark_stale(records, id);
@@ -354,7 +404,9 @@ impl Own {
                 self.forget(records, id);
                 continue;
             }
-            if self.incarnation > announcement.version.epoch {
+            if self.incarnation > announcement.version.epoch
+                && announcement.version != Version::LOWEST
+            {
                 records.announcement_mut(id).version =
                     Version { epoch: self.incarnation, sequence: 1 };
             }

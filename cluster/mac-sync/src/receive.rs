@@ -9,7 +9,7 @@ use proto::cluster::Macs;
 use proto::cluster::macs::Group;
 
 use super::own::announcement_fingerprint;
-use super::records::{Key, LAST_SEQUENCE, LIVE, OUTDATED, OWN, Version};
+use super::records::{Announcement, Key, LAST_SEQUENCE, OUTDATED, Version};
 use super::{MacDomain, Receipt, Registry};
 
 /// The receive state for one member's announcements.
@@ -44,6 +44,14 @@ impl Inbound {
 /// Only a non-zero unicast address of 48 bits can be learned.
 fn is_individual(mac: u64) -> bool {
     mac != 0 && mac >> 40 & 1 == 0 && mac >> 48 == 0
+}
+
+/// Parses a member's own port, or its tunnel to an external VTEP.
+fn parse_port(text: &str) -> Option<Name> {
+    match text.strip_prefix('@') {
+        Some(tunnel) => Some(Name::of_peer(&tunnel.parse().ok()?)),
+        None => text.parse().ok(),
+    }
 }
 
 impl Registry {
@@ -173,7 +181,7 @@ impl Registry {
     }
 
     fn apply_group(&mut self, now: Duration, owner: u16, inbound: &mut Inbound, group: &Group) {
-        let (Ok(bridge), Ok(port)) = (group.bridge.parse::<Name>(), group.port.parse::<Name>())
+        let (Ok(bridge), Some(port)) = (group.bridge.parse::<Name>(), parse_port(&group.port))
         else {
             return;
         };
@@ -195,10 +203,14 @@ impl Registry {
             return;
         };
         let entry = group.macs.iter().zip(&group.epochs).zip(&group.sequences);
-        for ((mac, epoch), sequence) in entry {
-            if is_individual(*mac) {
-                let version = Version { epoch: *epoch, sequence: *sequence };
-                self.announce(now, owner, inbound, Key::new(domain, *mac), version, port);
+        let ages = group.ages_ms.iter().copied().chain(std::iter::repeat(0));
+        for (((mac, epoch), sequence), age) in entry.zip(ages) {
+            let (key, version) =
+                (Key::new(domain, *mac), Version { epoch: *epoch, sequence: *sequence });
+            if is_individual(*mac)
+                && let Some(news) = self.store(owner, inbound, key, version, port)
+            {
+                self.weigh(now, &news, age);
             }
         }
     }
@@ -213,23 +225,22 @@ impl Registry {
         fits.then(|| (names.domain(domain, Some(from)).0, names.port(port, Some(from)).0))
     }
 
-    /// Applies a member's announcement of one MAC.
-    fn announce(
+    /// Stores a member's announcement of one MAC, and returns it unless it is known or refused.
+    fn store(
         &mut self,
-        now: Duration,
         owner: u16,
         inbound: &mut Inbound,
         key: Key,
         version: Version,
         port: u32,
-    ) {
+    ) -> Option<Announcement> {
         let known = self.records.find(key);
         let known = known.and_then(|record| self.records.by_owner(record, owner));
         let id = if let Some(id) = known {
             let entry = *self.records.announcement(id);
             self.records.announcement_mut(id).index = inbound.mark;
             if entry.version == version && entry.port == port {
-                return;
+                return None;
             }
             inbound.digest ^= announcement_fingerprint(&self.names, key, &entry);
             let entry = self.records.announcement_mut(id);
@@ -242,7 +253,7 @@ impl Registry {
             {
                 inbound.refused += 1;
                 inbound.incomplete = true;
-                return;
+                return None;
             }
             let record = self.records.find_or_add(key);
             inbound.count += 1;
@@ -251,15 +262,37 @@ impl Registry {
         };
         let entry = *self.records.announcement(id);
         inbound.digest ^= announcement_fingerprint(&self.names, key, &entry);
-        let own = self.records.by_owner(entry.record, OWN);
-        let own = own.map(|own| *self.records.announcement(own)).filter(|own| own.has(LIVE));
-        if own.is_some_and(|own| self.records.outranks(&own, &entry)) {
-            return;
+        Some(entry)
+    }
+
+    /// Decides between this host's announcement of a MAC and a member's, which the member learned `age` milliseconds
+    /// before it sent it.
+    fn weigh(&mut self, now: Duration, news: &Announcement, age: u32) {
+        let Self { names, records, .. } = self;
+        let is_at_vtep = names.is_vtep(news.port);
+        if let Some(own) = records.own(news.record) {
+            let was_at_vtep = names.is_vtep(own.port);
+            // Gateways that hear a MAC behind the same VTEP all announce it, each for as long as it hears it.
+            if is_at_vtep && own.port == news.port {
+                return records.touch(news.record, true);
+            }
+            // Delay makes news seem younger, never older. With a margin for rounding and drift, two hosts therefore
+            // cannot both find their own frame newer.
+            let own_age = records.age(now, &own);
+            if (is_at_vtep || was_at_vtep) && own_age.saturating_add(2 + own_age / 256) < age {
+                return self.own.prevail(names, records, now, news.record, own.port);
+            }
+            // A host may not know the version of a MAC behind a VTEP, and so cannot outrank it.
+            let is_comparable = is_at_vtep || !was_at_vtep;
+            if is_comparable && records.outranks(&own, news) {
+                return;
+            }
+            self.own.gone(names, records, now, news.record);
         }
-        if own.is_some() {
-            self.own.gone(&self.names, &mut self.records, now, entry.record);
+        if is_at_vtep {
+            records.outdate(news.record, |old| old.port != news.port && old.version < news.version);
         }
-        self.records.touch(entry.record, true);
+        records.touch(news.record, true);
     }
 
     /// Drops all announcements of a former peer.

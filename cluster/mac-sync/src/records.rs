@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::hash::{BuildHasher, Hash, Hasher, RandomState};
+use std::time::Duration;
 
 use bridge_model::replicated::NodeId;
 
@@ -97,6 +98,18 @@ pub(super) struct Version {
     pub(super) sequence: u64,
 }
 
+impl Version {
+    /// The version of a MAC behind a VTEP that this host only holds: no frame tells when it came there. It loses to
+    /// every other.
+    pub(super) const LOWEST: Self = Self { epoch: 0, sequence: 0 };
+}
+
+/// Returns a time in milliseconds, wrapping.
+#[expect(clippy::cast_possible_truncation, reason = "only differences are used")]
+pub(super) const fn millis(time: Duration) -> u32 {
+    time.as_millis() as u32
+}
+
 /// The highest sequence number of an epoch, which no real MAC reaches. The next event after it starts a new epoch.
 pub(super) const LAST_SEQUENCE: u64 = 1 << 48;
 
@@ -122,7 +135,7 @@ pub(super) const MOVED: u16 = 2;
 pub(super) const HELD: u16 = 4;
 /// Flag: the announcement has been sent in a message.
 pub(super) const SENT: u16 = 8;
-/// Flag: the MAC was seen behind an external VTEP after this version of another host's announcement.
+/// Flag: the MAC was seen elsewhere after this version of another host's announcement.
 pub(super) const OUTDATED: u16 = 16;
 
 impl Announcement {
@@ -141,6 +154,8 @@ pub(super) struct Record {
     head: u32,
     /// The second in which `moves` were counted.
     pub(super) second: u32,
+    /// When this host learned the MAC where it announces it, in [`millis`].
+    pub(super) learned: u32,
     /// The owner whose announcement is installed in the FDB.
     installed: u16,
     /// Number of this host's announcements of the MAC that were replaced after being sent, within the current second.
@@ -277,6 +292,7 @@ impl Records {
             key,
             head: NONE,
             second: 0,
+            learned: 0,
             installed: NO_OWNER,
             moves: 0,
             dirty: false,
@@ -328,6 +344,11 @@ impl Records {
         self.chain(record).find(|(_, entry)| entry.owner == owner).map(|(id, _)| id)
     }
 
+    /// Returns this host's announcement of a MAC, unless it is withdrawn.
+    pub(super) fn own(&self, record: u32) -> Option<Announcement> {
+        self.by_owner(record, OWN).map(|id| *self.announcement(id)).filter(|own| own.has(LIVE))
+    }
+
     /// Returns the highest version among a MAC's announcements, including withdrawn ones.
     pub(super) fn newest_version(&self, record: u32) -> Option<Version> {
         self.chain(record).map(|(_, entry)| entry.version).max()
@@ -339,7 +360,7 @@ impl Records {
     }
 
     /// Returns the owner and port of the winning announcement.
-    fn winner(&self, record: u32) -> Option<(u16, PortId)> {
+    pub(super) fn winner(&self, record: u32) -> Option<(u16, PortId)> {
         let counts = |entry: &&Announcement| {
             entry.has(LIVE) && !entry.has(OUTDATED) && !self.hidden.contains(&entry.owner)
         };
@@ -369,11 +390,21 @@ impl Records {
         id
     }
 
-    /// Marks the other hosts' announcements of a MAC as outdated.
-    pub(super) fn outdate(&mut self, record: u32) {
+    /// Returns how many milliseconds ago this host learned the MAC of its announcement.
+    pub(super) fn age(&self, now: Duration, own: &Announcement) -> u32 {
+        if own.version == Version::LOWEST {
+            return u32::MAX;
+        }
+        millis(now).wrapping_sub(self.record(own.record).learned)
+    }
+
+    /// Marks the other hosts' announcements of a MAC for which `is_older` holds as outdated.
+    pub(super) fn outdate(&mut self, record: u32, is_older: impl Fn(&Announcement) -> bool) {
         let mut at = self.record(record).head;
         while let Some(entry) = self.announcements.get_mut(at as usize) {
-            entry.set(OUTDATED, entry.owner != OWN);
+            if entry.owner != OWN && is_older(entry) {
+                entry.set(OUTDATED, true);
+            }
             at = entry.next;
         }
         self.touch_if_installed(record);

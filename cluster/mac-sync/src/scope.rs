@@ -13,6 +13,8 @@ pub(super) struct Scope {
     /// Each bridge with its removal time, if one is scheduled.
     bridges: BTreeMap<u32, Option<Duration>>,
     leaving: VecDeque<(Duration, u32)>,
+    /// Whether the member also gets the MACs behind external VTEPs.
+    pub(super) has_vteps: bool,
 }
 
 impl Scope {

@@ -8,7 +8,7 @@ use proto::cluster::Macs;
 use proto::cluster::macs::Group;
 
 use super::own::{Own, PORT_GONE, Tally};
-use super::records::{LIVE, Records, SENT};
+use super::records::{LIVE, MOVED, Records, SENT};
 use super::scope::Scope;
 use super::{Receipt, Registry};
 
@@ -168,12 +168,14 @@ impl Draft {
 impl Registry {
     fn empty_group(&self, (domain, port, gone): (u32, u32, bool)) -> Group {
         let domain = self.names.domain_of(super::DomainId(domain));
+        let port = self.names.port_of(port);
+        let port = port.map(|port| port.peer().filter(|_| gone).unwrap_or(port.as_str()));
         Group {
             bridge: domain.map(|domain| domain.bridge.to_string()).unwrap_or_default(),
             payload_vid: domain
                 .and_then(|domain| domain.payload_vid)
                 .map_or(0, |vid| u32::from(vid.get())),
-            port: self.names.port_of(port).map(ToString::to_string).unwrap_or_default(),
+            port: port.unwrap_or_default().to_owned(),
             gone,
             ..Group::default()
         }
@@ -203,7 +205,7 @@ impl Registry {
             return None;
         }
         while let Some(bridge) = outbound.scope.pop_expired(now) {
-            outbound.wants_full |= self.own.tally([bridge]).count > 0;
+            outbound.wants_full |= self.own.tally([bridge], outbound.scope.has_vteps).count > 0;
             outbound.is_in_doubt = true;
         }
         if outbound.wants_full {
@@ -221,7 +223,7 @@ impl Registry {
             return None;
         }
         let mut draft = Draft::default();
-        let rest = self.gather(outbound, &mut draft);
+        let rest = self.gather(now, outbound, &mut draft);
         let complete = outbound.full_from.is_some_and(|from| rest.is_none_or(|next| next > from));
         if draft.is_empty() && rest.is_none() && !begins && !complete && !verify {
             outbound.advance(draft.cursors);
@@ -241,7 +243,7 @@ impl Registry {
         macs.verifiable = settled;
         if settled {
             Tally { count: macs.count, digest: macs.digest } =
-                self.own.tally(outbound.scope.iter());
+                self.own.tally(outbound.scope.iter(), outbound.scope.has_vteps);
         }
         outbound.flight = Some(Flight {
             incarnation: self.own.incarnation,
@@ -254,7 +256,7 @@ impl Registry {
     }
 
     /// Fills a message from the ports in round-robin order. Returns the lowest change number that did not fit.
-    fn gather(&mut self, outbound: &mut Outbound, draft: &mut Draft) -> Option<u64> {
+    fn gather(&mut self, now: Duration, outbound: &mut Outbound, draft: &mut Draft) -> Option<u64> {
         let ports = self.own.logs.len();
         let mut waiting: Vec<usize> = (0..ports)
             .map(|step| (outbound.first_port + step) % ports)
@@ -266,7 +268,7 @@ impl Registry {
             let share = (room / waiting.len()).max(1);
             waiting.retain(|port| {
                 let quota = share.min(room);
-                let (taken, exhausted) = self.gather_port(outbound, draft, *port, quota);
+                let (taken, exhausted) = self.gather_port(now, outbound, draft, *port, quota);
                 room -= taken;
                 !exhausted
             });
@@ -284,6 +286,7 @@ impl Registry {
     /// Adds up to `quota` changes of one port. Returns their number, and whether the port has no more.
     fn gather_port(
         &mut self,
+        now: Duration,
         outbound: &Outbound,
         draft: &mut Draft,
         port: usize,
@@ -294,6 +297,7 @@ impl Registry {
         let mut at = from.unwrap_or_else(|| outbound.cursor(port));
         let silent_upto = outbound.full_from.unwrap_or(0);
         let log = std::mem::take(&mut self.own.logs[port]);
+        let is_wanted = outbound.scope.has_vteps || !self.names.is_vtep(number);
         let mut taken = 0;
         let mut entries = log.entries.range(log.after(at)..);
         let mut exhausted = true;
@@ -321,13 +325,17 @@ impl Registry {
             let key = self.records.key_of(&entry);
             // Count skipped MACs too, to bound the time for which the registry is locked.
             taken += 1;
-            if !outbound.scope.contains(self.names.bridge_of(key.domain())) {
+            // To a member that gets no MACs behind VTEPs, a move to one is a withdrawal.
+            let is_news = is_wanted || entry.has(MOVED);
+            if !is_news || !outbound.scope.contains(self.names.bridge_of(key.domain())) {
                 continue;
             }
-            let group = draft.group(self, (key.domain(), entry.port, !entry.has(LIVE)));
+            let is_live = is_wanted && entry.has(LIVE);
+            let group = draft.group(self, (key.domain(), entry.port, !is_live));
             group.macs.push(key.mac());
-            if entry.has(LIVE) {
+            if is_live {
                 group.epochs.push(entry.version.epoch);
+                group.ages_ms.push(self.records.age(now, &entry));
             }
             group.sequences.push(entry.version.sequence);
             self.records.announcement_mut(id).set(SENT, true);

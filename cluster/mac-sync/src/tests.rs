@@ -5,6 +5,7 @@ mod convergence;
 mod scopes;
 mod single;
 mod speed;
+mod vteps;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -89,6 +89,8 @@ impl Learner {
         bridge_port: Option<BridgePortId>,
     ) -> AnnounceResult {
         let mac = mac.get().to_u64();
+        // The entry is no longer held, even if this announcement cannot be applied.
+        self.hearsay.withdraw(fid, mac);
         let Some(bridge_port) = bridge_port else {
             if let Some(before) = self.announced.remove(fid, mac) {
                 self.remove_at(fid, mac, before);
@@ -119,6 +121,7 @@ impl Learner {
         self.recorder.record_learned(&image, &event, learned, LearnCause::Announcement);
         match learned {
             Learned::New | Learned::Moved { .. } | Learned::Same => {
+                self.hearsay.remove(fid, mac);
                 self.flapping.record_announcement(fid, mac, &image);
                 self.journal.touch(fid, mac);
                 self.announced.bridge_ports.insert(key(fid, mac), bridge_port);

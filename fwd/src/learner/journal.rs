@@ -11,6 +11,9 @@ pub struct Change {
     /// The local port or the external VTEP from which a frame of the MAC came. `None` if the MAC is gone or behind
     /// another host, even if it was never reported.
     pub bridge_port: Option<BridgePortId>,
+    /// Whether the change overrules what other gateways say of the MAC. It does not if the entry has merely aged or was
+    /// flushed, or if a frame has confirmed it where they have it.
+    pub is_news: bool,
 }
 
 const _: () = assert!(size_of::<Change>() == 16);
@@ -52,7 +55,16 @@ impl Journal {
     }
 
     pub(super) fn record(&mut self, fid: Fid, mac: u64, bridge_port: Option<BridgePortId>) {
-        self.touch(fid, mac);
+        self.push(Change { mac, fid, bridge_port, is_news: true });
+    }
+
+    /// Records a change that is no [news](Change::is_news).
+    pub(super) fn note(&mut self, fid: Fid, mac: u64, bridge_port: Option<BridgePortId>) {
+        self.push(Change { mac, fid, bridge_port, is_news: false });
+    }
+
+    fn push(&mut self, change: Change) {
+        self.touch(change.fid, change.mac);
         if self.capacity == 0 {
             return;
         }
@@ -60,7 +72,7 @@ impl Journal {
             self.changes.overflowed = true;
             self.changes.list.clear();
         }
-        self.changes.list.push(Change { mac, fid, bridge_port });
+        self.changes.list.push(change);
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -15,6 +15,7 @@
 mod announced;
 mod controller;
 mod flapping;
+mod hearsay;
 mod history;
 mod journal;
 mod limits;
@@ -41,6 +42,7 @@ pub use announced::AnnounceResult;
 use announced::Announced;
 use flapping::Flapping;
 pub use flapping::{MAX_MOVES, PinnedMac, QUIET};
+use hearsay::Hearsay;
 use history::Recorder;
 pub use history::{FlushedBridgePort, History, LearnCause, Record, Step};
 use journal::Journal;
@@ -147,6 +149,7 @@ pub struct Learner {
     journal: Journal,
     recorder: Recorder,
     announced: Announced,
+    hearsay: Hearsay,
     restored: Restored,
     flapping: Flapping,
     max_log2: u32,
@@ -176,6 +179,7 @@ impl Learner {
             journal: Journal::default(),
             recorder: Recorder::default(),
             announced: Announced::default(),
+            hearsay: Hearsay::default(),
             restored: Restored::default(),
             flapping: Flapping::default(),
             max_log2: options.max_log2_buckets,
@@ -280,7 +284,9 @@ impl Learner {
 
     /// Returns the changes of local MACs since the last call.
     pub fn drain_changes(&mut self) -> Changes {
-        self.journal.drain()
+        let changes = self.journal.drain();
+        self.overrule_hearsay(&changes.list);
+        changes
     }
 
     /// Retires bridge port IDs and fids that no image will use again. Pass all retired IDs, not only the latest.
@@ -448,27 +454,34 @@ impl Learner {
     }
 
     fn sweep_buckets(&mut self, image: &Image, buckets: u64) -> crate::mac::SweepProgress {
-        let Self { writer, statics, journal, recorder, announced, .. } = self;
-        let mut lapsed = Vec::new();
+        let Self { writer, statics, journal, recorder, announced, hearsay, .. } = self;
+        let (mut lapsed, mut heard, mut gone) = (Vec::new(), Vec::new(), Vec::new());
         let decide = |entry: &EntryView| {
             let is_used = || image.port_of(entry.fid, entry.bridge_port).is_some();
             let keep = if entry.is_static {
                 statics.get(&(entry.fid, entry.mac)) == Some(&entry.bridge_port)
             } else if announced.needs_refresh(entry) && is_used() {
-                return Verdict::Refresh;
+                return Verdict::Refresh(0);
+            } else if let Some(verdict) = hearsay.review(entry, is_used, &mut heard) {
+                return verdict;
             } else {
                 !entry.is_expired() && is_used()
             };
             if keep { Verdict::Keep } else { Verdict::Remove }
         };
         let removed = |entry: &EntryView| {
-            journal.record(entry.fid, entry.mac, None);
+            journal.note(entry.fid, entry.mac, None);
+            gone.push((entry.fid, entry.mac));
             recorder.record_removed(Some(image), entry, Step::Aged);
             if announced.bridge_port(entry.fid, entry.mac).is_some() {
                 lapsed.push((entry.fid, entry.mac));
             }
         };
         let progress = writer.sweep_with_callback(buckets, decide, removed);
+        self.confirm_hearsay(&heard);
+        for (fid, mac) in gone {
+            self.hearsay.remove(fid, mac);
+        }
         self.restore_announced(lapsed);
         progress
     }

@@ -30,7 +30,7 @@ pub(super) struct Restored {
 
 impl Restored {
     /// Ends the special treatment of a MAC. Returns false if it had none.
-    fn remove(&mut self, fid: Fid, mac: u64) -> bool {
+    pub(super) fn remove(&mut self, fid: Fid, mac: u64) -> bool {
         !self.entries.is_empty() && self.entries.remove(&(fid, mac)).is_some()
     }
 }
@@ -116,6 +116,7 @@ impl Learner {
                 && self.is_valid(entry)
                 && self.image.as_ref().is_some_and(|image| is_first_hand(image, fid, bridge_port))
                 && self.announced.bridge_port(fid, mac) != Some(bridge_port)
+                && !self.hearsay.contains(entry)
         })
     }
 

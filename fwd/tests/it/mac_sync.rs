@@ -325,3 +325,29 @@ fn restore_skips_a_disputed_mac_and_leaves_half_of_a_limit() {
 
     assert_eq!(unconfirmed(&bench), [ANN, ANN + 1]);
 }
+
+/// An access port stands in for the tunnel, so that the bench can send from it.
+#[test]
+fn hearsay_is_reported_once_a_frame_confirms_it() {
+    let mut bench = bench();
+    let (fid, a2) = port(&bench, "a2");
+    bench.learner.apply_hearsay(fid, end_host(ANN), Some(a2));
+    let now = wait(&mut bench, NOW);
+    assert_eq!((learned_on(&bench, ANN), changes(&mut bench)), (Some(a2), vec![]));
+    send_from(&mut bench, now, ANN, A2);
+    bench.wait(now, now + LONG / 8, Duration::from_millis(800));
+    let confirmed = Change { mac: ANN, fid, bridge_port: Some(a2), is_news: false };
+    assert_eq!(bench.learner.drain_changes().list, [confirmed]);
+    wait(&mut bench, now + LONG / 8);
+    assert_eq!(learned_on(&bench, ANN), None);
+}
+
+#[test]
+fn hearsay_does_not_undo_a_frame_that_mac_sync_has_yet_to_see() {
+    let mut bench = bench();
+    let ((fid, a2), (_, a3)) = (port(&bench, "a2"), port(&bench, "a3"));
+    send_from(&mut bench, NOW, ANN, A3);
+    bench.learner.apply_hearsay(fid, end_host(ANN), Some(a2));
+    assert_eq!(changes(&mut bench), [(ANN, Some(a3))]);
+    assert_eq!(learned_on(&bench, ANN), Some(a3));
+}

@@ -1,6 +1,9 @@
-"""A pair compares its peers: a Linux VTEP that only one gateway reaches, and one that none does."""
+"""A pair beside a Linux VTEP: a guest that only one gateway hears, a VTEP that only one reaches, and one that none does."""
+
+import contextlib
 
 from .. import numbered
+from ..capture import Port
 from ..expectations import contains, equals, has
 from ..foreign import KernelBridge
 from ..netns import run as execute
@@ -9,7 +12,7 @@ from ..report import Report
 from .pair import GATEWAYS, Pair
 
 PART = Part(weight=Weight.HEAVY, tier=Tier.CI)
-_VTEP, _VID, _VNI, _SERVER = "k-4", 200, 5002, 220
+_VTEP, _VID, _VNI, _SERVER, _GUEST = "k-4", 200, 5002, 220, 221
 
 
 class Scene:
@@ -36,10 +39,20 @@ class Scene:
         for port in (gateway, _VTEP):
             execute("bridge", "-n", self.pair.fabric.space, "link", "set", "dev", port, "isolated", state)
 
-    def only_one_gateway_reaches_it(self) -> None:
+    def place_of_guest(self, gateway: str) -> list[str]:
+        return [entry["port"] for entry in self.pair.gateways[gateway].macs(mac=numbered.address(_GUEST))]
+
+    def only_the_forwarder_hears_a_guest(self) -> None:
         report = self.report
         report.eventually("both VLANs are redundant", self.status, contains("2 of 2 VLANs pass; redundant"))
         report.eventually("a broadcast reaches the VTEP", self.forwarder)
+        with contextlib.closing(Port(self.kernel.namespace, self.kernel.tunnel)) as port:
+            port.send(numbered.frame(_GUEST, 0, None, _SERVER))
+        report.eventually("a guest has sent one unicast frame, and both gateways have it behind the VTEP",
+                          lambda: [self.place_of_guest(name) for name in GATEWAYS], equals([[f"@{_VTEP}"]] * 2), seconds=10)
+
+    def only_one_gateway_reaches_it(self) -> None:
+        report = self.report
         old = self.forwarder() or ""
         new = next(name for name in GATEWAYS if name != old)
         self.separate(old, "on")
@@ -69,5 +82,6 @@ def run(report: Report) -> None:
     with Pair(report) as pair:
         pair.form()
         scene = Scene(report, pair)
+        scene.only_the_forwarder_hears_a_guest()
         scene.only_one_gateway_reaches_it()
         scene.no_gateway_reaches_it()

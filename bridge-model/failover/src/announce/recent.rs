@@ -54,7 +54,9 @@ pub struct RecentMacs(Vec<RecentMac>);
 
 impl RecentMacs {
     /// Maximum length of the list.
-    pub const CAPACITY: usize = 1 << 14;
+    pub const CAPACITY: usize = 1 << 18;
+    /// Maximum number of entries that outlast a restart.
+    const KEPT: usize = 1 << 16;
     /// Time for which a MAC stays after it has left the MAC table: twice the usual ageing time of a switch.
     pub const LIFETIME: Duration = Duration::from_secs(600);
 
@@ -84,7 +86,8 @@ impl RecentMacs {
     /// VTEPs. A VM may have moved there while no gateway ran, and its announcement would cut it off from its own switch.
     #[must_use]
     pub fn for_next_run(macs: &[RecentMac]) -> Self {
-        Self(macs.iter().filter(|one| matches!(one.side, MacSide::Vlan(_))).cloned().collect())
+        let physical = macs.iter().filter(|one| matches!(one.side, MacSide::Vlan(_)));
+        Self(physical.take(Self::KEPT).cloned().collect())
     }
 
     /// Whether two lists differ at most in when their entries expire.
@@ -149,6 +152,13 @@ vlanLinks: [{gatewayBridge: gw, vid: 10, bridge: blue}]";
         let sides = [MacSide::Overlay, MacSide::Vlan(VlanId::MIN), MacSide::Uncertain];
         let macs: Vec<_> = (1..).zip(sides).map(|(number, side)| mac(number, side, 600)).collect();
         assert_eq!(RecentMacs::for_next_run(&macs).entries(), &macs[1..2]);
+    }
+
+    #[test]
+    fn list_has_room_for_a_large_site() {
+        let side = MacSide::Vlan(VlanId::MIN);
+        let seen: Vec<_> = (1..=50_000).map(|number| mac(number, side, 600)).collect();
+        assert_eq!(RecentMacs::for_next_run(&merged(&[], 0, &seen)).entries(), seen);
     }
 
     #[test]

@@ -206,6 +206,8 @@ impl Gossip {
         if now < contact.not_before {
             return Next::Wait(contact.not_before);
         }
+        let is_gateway = self.sharing.has_trunk(&contact.member.name);
+        macs.share_vteps(to, is_gateway && self.reports.takes_vtep_macs(to));
         let (due, message) = (self.report_due(now, contact), macs.next(now, to));
         if message.is_none() && now < due {
             return Next::Wait(macs.due(to).filter(|at| *at > now).map_or(due, |at| at.min(due)));

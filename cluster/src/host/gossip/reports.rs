@@ -50,6 +50,11 @@ impl Reports {
         old.any(|(id, _)| members.get(*id).is_some())
     }
 
+    /// Whether a member's last report came from a release that takes the MACs behind external VTEPs.
+    pub(super) fn takes_vtep_macs(&self, member: NodeId) -> bool {
+        self.direct.get(&member).is_some_and(|(last, _)| last.log_version >= LogVersion::V6)
+    }
+
     fn first_hand(&self, now: Duration, member: NodeId) -> Option<(&Report, Duration)> {
         self.direct.get(&member).map(|(report, at)| (report, now.saturating_sub(*at)))
     }

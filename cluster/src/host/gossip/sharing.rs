@@ -93,6 +93,10 @@ impl Sharing {
         self.bridges_by_host.get(host).into_iter().flatten()
     }
 
+    pub(super) fn has_trunk(&self, host: &Name) -> bool {
+        self.trunk_hosts_by_gateway.values().any(|hosts| hosts.contains(host))
+    }
+
     pub(super) fn trunk_hosts(&self) -> BTreeSet<&Name> {
         self.trunk_hosts_by_gateway.values().flatten().collect()
     }

@@ -24,19 +24,28 @@ const WALKS: u32 = 3;
 #[derive(Debug, Default)]
 pub(super) struct Comparison {
     has_begun: bool,
+    /// Whether this host also announces the MACs behind VTEPs that only other gateways have heard.
+    inherits: bool,
     /// Index of the next MAC table bucket to scan.
     at: u64,
     /// Number of completed passes.
     walks: u32,
     /// The MAC table's layout version when this pass began.
     layout: (u64, u64),
-    /// MACs found behind this host's ports.
+    /// MACs found behind this host's ports and tunnels.
     here: BTreeSet<(DomainId, u64)>,
+}
+
+impl Comparison {
+    /// A comparison that leaves the queued changes, since only they tell which MACs behind VTEPs have just moved.
+    pub(super) fn inheriting() -> Self {
+        Self { has_begun: true, inherits: true, ..Self::default() }
+    }
 }
 
 /// The result of scanning one range of buckets.
 struct Chunk {
-    /// The MACs behind this host's ports.
+    /// The MACs behind this host's ports and tunnels.
     entries: Vec<EntryView>,
     /// The next bucket, or `None` at the end of the table.
     next: Option<u64>,
@@ -79,9 +88,16 @@ impl<E: Exchange> MacSync<E> {
         let announced = self.with_registry(|registry, routes| {
             for entry in &chunk.entries {
                 let route = routes.outward(entry.fid, Some(entry.bridge_port), registry);
-                if let Route::Here(domain, port) = route {
-                    comparison.here.insert((domain, entry.mac));
-                    registry.learned(now, domain, entry.mac, port);
+                match route {
+                    Route::Here(domain, port) => {
+                        comparison.here.insert((domain, entry.mac));
+                        registry.learned(now, domain, entry.mac, port);
+                    }
+                    Route::Vtep(domain, tunnel) => {
+                        comparison.here.insert((domain, entry.mac));
+                        registry.holds(now, domain, entry.mac, tunnel);
+                    }
+                    Route::External(_) | Route::Elsewhere(_) | Route::Private => {}
                 }
             }
         });
@@ -114,7 +130,12 @@ impl<E: Exchange> MacSync<E> {
         if comparison.at == 0 {
             comparison.layout = layout;
         }
-        let (entries, next) = learning.learner.local_entries_in(comparison.at, BUCKETS);
+        let (mut entries, next) = learning.learner.local_entries_in(comparison.at, BUCKETS);
+        entries.extend(learning.learner.vtep_entries_in(
+            comparison.at,
+            BUCKETS,
+            comparison.inherits,
+        ));
         MutexGuard::unlock_fair(learning);
         Some(Chunk { entries, next, layout })
     }

@@ -27,13 +27,25 @@ pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Interval for logging MACs that a limit refused.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// A remote MAC to install. `bridge_port` is `None` for a withdrawal.
+/// Where another host says that a MAC is.
+#[derive(Clone, Copy)]
+enum Place {
+    /// Behind a host or on a segment.
+    At(BridgePortId),
+    /// Behind a host to which the tables have no tunnel.
+    Unreachable,
+    /// Behind an external VTEP, with this host's tunnel to it if the tables have one.
+    Vtep(Option<BridgePortId>),
+    Withdrawn,
+}
+
+/// A remote MAC to install or withdraw.
 struct Entry {
     domain_id: DomainId,
     owner: NodeId,
     fid: Fid,
     mac: IndividualMac,
-    bridge_port: Option<BridgePortId>,
+    place: Place,
 }
 
 /// Synchronises the MAC table with the registry.
@@ -50,7 +62,7 @@ pub(super) struct MacSync<E> {
     /// The full comparison of registry and table, if one is in progress.
     comparison: Option<Comparison>,
     held: HeldWithdrawals,
-    /// Whether MACs that no host announces may now be behind this host's trunks.
+    /// Whether this host may now be the only one to know some MACs of its trunks or behind VTEPs.
     has_inherited_macs: bool,
     /// Registry domains with MACs that had no bridge port.
     unresolved: BTreeSet<DomainId>,
@@ -167,7 +179,8 @@ impl<E: Exchange> MacSync<E> {
         if is_same && !retries {
             return;
         }
-        self.has_inherited_macs |= has_gained_segment(self.routes.site(), &site);
+        self.has_inherited_macs |= has_gained_segment(self.routes.site(), &site)
+            || self.routes.lacks_gateway(&site, &self.hosts);
         let gone = self.ports.follow(&site);
         let hosts = self.hosts.clone();
         let mut replay = std::mem::take(&mut self.unresolved);
@@ -261,7 +274,7 @@ impl<E: Exchange> MacSync<E> {
                     self.held.hold(held_until, withdrawal);
                     continue;
                 }
-                match learning.learner.apply_announcement(entry.fid, entry.mac, entry.bridge_port) {
+                match install(&mut learning.learner, &entry) {
                     Told::Done | Told::Static | Told::LearningOff => {}
                     Told::NoBridgePort => {
                         self.unresolved.insert(entry.domain_id);
@@ -278,7 +291,9 @@ impl<E: Exchange> MacSync<E> {
 
     /// Returns the withdrawal, if `entry` withdraws a MAC of an Ethernet segment that another trunk may take over.
     fn segment_withdrawal(&self, learner: &Learner, entry: &Entry) -> Option<Withdrawal> {
-        let Entry { domain_id, owner, fid, mac, bridge_port: None } = *entry else { return None };
+        let Entry { domain_id, owner, fid, mac, place: Place::Withdrawn } = *entry else {
+            return None;
+        };
         // The entry may be on a segment because the MAC has moved there, which the withdrawal must not undo.
         let segment = learner.announced_at(fid, mac)?;
         let may_be_taken_over = match self.routes.trunks_into(domain_id, segment) {
@@ -319,13 +334,14 @@ impl<E: Exchange> MacSync<E> {
     }
 
     /// Starts a comparison once a takeover is over. Frames cause no learn event for the MACs that the new forwarder
-    /// already has on the segment.
+    /// already has on the segment, and a silent end host behind a VTEP sends none.
     fn announce_inherited(&mut self) {
         if self.has_inherited_macs
+            && self.comparison.is_none()
             && !self.held.is_from_takeover()
             && !self.shared.learning.lock().learner.live().takeover_monitor().is_active()
         {
-            (self.comparison, self.has_inherited_macs) = (Some(Comparison::default()), false);
+            (self.comparison, self.has_inherited_macs) = (Some(Comparison::inheriting()), false);
         }
     }
 
@@ -349,6 +365,13 @@ fn announce(registry: &mut Registry, routes: &mut Routes, now: Duration, changes
             Route::Here(domain_id, port_id) => {
                 registry.learned(now, domain_id, change.mac, port_id);
             }
+            Route::Vtep(domain_id, port_id) if change.is_news => {
+                registry.learned(now, domain_id, change.mac, port_id);
+            }
+            Route::Vtep(domain_id, port_id) => registry.holds(now, domain_id, change.mac, port_id),
+            Route::Elsewhere(domain_id) if change.is_news => {
+                registry.left(now, domain_id, change.mac)
+            }
             Route::Elsewhere(domain_id) => registry.gone(now, domain_id, change.mac),
             Route::External(domain_id) => registry.learned_externally(now, domain_id, change.mac),
             Route::Private => {}
@@ -356,7 +379,19 @@ fn announce(registry: &mut Registry, routes: &mut Routes, now: Duration, changes
     }
 }
 
-/// Converts an effect to a table entry. Returns `None` if its bridge or host is not in this host's tables.
+fn install(learner: &mut Learner, &Entry { fid, mac, place, .. }: &Entry) -> Told {
+    match place {
+        Place::At(bridge_port) => learner.apply_announcement(fid, mac, Some(bridge_port)),
+        Place::Unreachable => {
+            learner.remove_from_vtep(fid, mac);
+            Told::Done
+        }
+        Place::Vtep(tunnel) => learner.apply_hearsay(fid, mac, tunnel),
+        Place::Withdrawn => learner.apply_announcement(fid, mac, None),
+    }
+}
+
+/// Converts an effect to a table entry. Returns `None` if its bridge is not in this host's tables.
 fn resolve(registry: &Registry, routes: &mut Routes, effect: Effect) -> Option<Entry> {
     let (domain_id, mac, owner, port_id) = match effect {
         Effect::Install { domain: domain_id, mac, owner, port: port_id } => {
@@ -367,9 +402,10 @@ fn resolve(registry: &Registry, routes: &mut Routes, effect: Effect) -> Option<E
     let mac = IndividualMac::try_from(MacAddr::from_u64(mac)).ok()?;
     let inward = routes.inward(domain_id, owner, registry)?;
     let fid = inward.fid?;
-    let bridge_port = match port_id {
-        Some(port_id) => Some(inward.bridge_port(owner, registry.port_of(port_id))?),
-        None => None,
+    let place = match port_id.map(|port_id| registry.port_of(port_id)) {
+        Some(Some(port)) if port.peer().is_some() => Place::Vtep(routes.tunnel(domain_id, port)),
+        Some(port) => inward.bridge_port(owner, port).map_or(Place::Unreachable, Place::At),
+        None => Place::Withdrawn,
     };
-    Some(Entry { domain_id, owner, fid, mac, bridge_port })
+    Some(Entry { domain_id, owner, fid, mac, place })
 }

@@ -1,5 +1,5 @@
-//! Synchronises the MAC table with the cluster's MAC registry: announces MACs learned on this host's ports, and
-//! installs those that other hosts announce.
+//! Synchronises the MAC table with the cluster's MAC registry: announces MACs learned on this host's ports and, on
+//! a gateway, behind external VTEPs, and installs those that other hosts announce.
 //!
 //! ```text
 //!   Learner -- journal --> routes (numbers to names) --> Registry -- messages --> other hosts

@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use bridge_model::compile::{BridgePortKey, BridgePortRoute, Domain};
 use bridge_model::replicated::{Members, NodeId};
-use bridge_model::topology::LinkKey;
+use bridge_model::topology::{ControlPlane, LinkKey};
 use bridge_model::types::{BridgePortId, Fid, Name};
 use cluster::macs::{DomainId, MacDomain, PortId, Registry};
+use failover::trunk_hosts;
 
 use crate::state::SiteView;
 
@@ -19,7 +20,7 @@ const NOWHERE: BridgePortId = BridgePortId(0);
 #[derive(Debug)]
 struct Outward {
     domain_id: DomainId,
-    /// The registry's port ID for each local bridge port, indexed by [`BridgePortId`].
+    /// The registry's port ID for each local bridge port and shared tunnel, indexed by [`BridgePortId`].
     ports: Vec<Option<PortId>>,
 }
 
@@ -29,6 +30,8 @@ pub(super) struct Inward {
     pub(super) fid: Option<Fid>,
     /// The bridge port of each host that has announced a MAC in this domain.
     host_ports: BTreeMap<NodeId, Option<BridgePortId>>,
+    /// The bridge port of each tunnel behind which a gateway has announced a MAC in this domain.
+    tunnels: BTreeMap<Name, Option<BridgePortId>>,
     /// For each trunk that leads to exactly one Ethernet segment, that segment's bridge port. MACs behind such a trunk
     /// are installed there, whichever host announces them.
     segments: BTreeMap<Name, BridgePortId>,
@@ -47,9 +50,11 @@ impl Inward {
 pub(super) enum Route {
     /// A port of this host, in a bridge that spans hosts.
     Here(DomainId, PortId),
-    /// An external VTEP.
+    /// An external VTEP whose MACs the gateways share.
+    Vtep(DomainId, PortId),
+    /// Any other tunnel.
     External(DomainId),
-    /// The bridge spans hosts, but the bridge port is neither of these.
+    /// The bridge spans hosts, and the MAC is gone or behind another host.
     Elsewhere(DomainId),
     /// The bridge exists only on this host, or no longer exists.
     Private,
@@ -60,6 +65,8 @@ pub(super) enum Route {
 pub(super) struct Routes {
     site: Arc<SiteView>,
     hosts: Members,
+    /// The incarnation of each host with a trunk. Empty unless this host is one of several.
+    gateways: BTreeMap<Name, u64>,
     outward: HashMap<Fid, Option<Outward>>,
     inward: BTreeMap<DomainId, Inward>,
     /// The keys of `inward`, by bridge.
@@ -80,6 +87,7 @@ fn changed_bridges<'a>(old: &'a SiteView, new: &'a SiteView) -> BTreeSet<&'a Nam
 impl Routes {
     pub(super) fn new(site: Arc<SiteView>, hosts: Members) -> Self {
         Self {
+            gateways: gateways(&site, &hosts),
             site,
             hosts,
             outward: HashMap::new(),
@@ -90,6 +98,11 @@ impl Routes {
 
     pub(super) fn site(&self) -> &Arc<SiteView> {
         &self.site
+    }
+
+    /// Whether a gateway has been added or has restarted in this image or member list.
+    pub(super) fn lacks_gateway(&self, site: &SiteView, hosts: &Members) -> bool {
+        gateways(site, hosts).iter().any(|(name, run)| self.gateways.get(name) != Some(run))
     }
 
     /// Switches to a new image or member list. Returns the registry domains whose mapping changed, so that their
@@ -108,6 +121,7 @@ impl Routes {
         } else {
             self.inward.keys().copied().collect()
         };
+        self.gateways = gateways(&site, &hosts);
         (self.site, self.hosts) = (site, hosts);
         self.outward.clear();
         domain_ids.retain(|domain_id| {
@@ -116,6 +130,8 @@ impl Routes {
             let bridge_port =
                 |host: &NodeId| (*host, host_port(&self.site, &self.hosts, now.fid, *host));
             now.host_ports = before.host_ports.keys().map(bridge_port).collect();
+            let tunnel = |port: &Name| (port.clone(), peer_port(&self.site, now.fid, port.clone()));
+            now.tunnels = before.tunnels.keys().map(tunnel).collect();
             *self.inward.entry(*domain_id).or_insert(now) != before
         });
         domain_ids
@@ -149,12 +165,13 @@ impl Routes {
         }
         let Some(Some(known)) = self.outward.get(&fid) else { return Route::Private };
         let Some(bridge_port) = bridge_port else { return Route::Elsewhere(known.domain_id) };
-        match known.ports.get(usize::from(bridge_port.0)) {
-            Some(Some(target)) => Route::Here(known.domain_id, *target),
-            Some(None) if is_external(&self.site, fid, bridge_port) => {
-                Route::External(known.domain_id)
-            }
-            Some(None) | None => Route::Elsewhere(known.domain_id),
+        let is_tunnel =
+            matches!(self.site.route(fid, bridge_port), Some(BridgePortRoute::Tunnel { .. }));
+        match known.ports.get(usize::from(bridge_port.0)).copied().flatten() {
+            Some(target) if is_tunnel => Route::Vtep(known.domain_id, target),
+            Some(target) => Route::Here(known.domain_id, target),
+            None if is_tunnel => Route::External(known.domain_id),
+            None => Route::Elsewhere(known.domain_id),
         }
     }
 
@@ -173,6 +190,14 @@ impl Routes {
             BridgePortRoute::Port { port, .. } => {
                 let port = site.tables.ports.get(usize::from(port.0))?;
                 Some(registry.port(&port.name))
+            }
+            BridgePortRoute::Tunnel { peer, .. } if !self.gateways.is_empty() => {
+                let peer = site.tables.underlay.peers.get(peer.index()).filter(|it| !it.is_host)?;
+                let zone = &site.topology.tunnels.get(&peer.name)?.zone;
+                // A controller tells every gateway of its VTEPs' MACs.
+                let is_shared =
+                    site.topology.tunnel_zones.get(zone)?.control_plane == ControlPlane::None;
+                is_shared.then(|| registry.port(&Name::of_peer(&peer.name)))
             }
             BridgePortRoute::Retired | BridgePortRoute::Tunnel { .. } => None,
         });
@@ -199,6 +224,13 @@ impl Routes {
         let bridge_port = || host_port(&self.site, &self.hosts, inward.fid, owner);
         inward.host_ports.entry(owner).or_insert_with(bridge_port);
         Some(inward)
+    }
+
+    /// Returns this host's bridge port to the external VTEP of the port name `tunnel`. The domain must already be cached.
+    pub(super) fn tunnel(&mut self, domain_id: DomainId, tunnel: &Name) -> Option<BridgePortId> {
+        let inward = self.inward.get_mut(&domain_id)?;
+        let bridge_port = || peer_port(&self.site, inward.fid, tunnel.clone());
+        *inward.tunnels.entry(tunnel.clone()).or_insert_with(bridge_port)
     }
 
     /// Returns the number of trunks into the Ethernet segment that `bridge_port` stands for, or 0 for any other port.
@@ -236,7 +268,7 @@ impl Routes {
         });
         let domain = fid.and_then(|fid| site.numbering.domain_of(fid)).map(|(domain, _)| domain);
         let segments = domain.map_or_else(BTreeMap::new, |domain| self.segments_by_trunk(domain));
-        Inward { fid, host_ports: BTreeMap::new(), segments }
+        Inward { fid, host_ports: BTreeMap::new(), tunnels: BTreeMap::new(), segments }
     }
 
     fn segments_by_trunk(&self, domain: &Domain) -> BTreeMap<Name, BridgePortId> {
@@ -269,11 +301,13 @@ impl Routes {
     }
 }
 
-fn is_external(site: &SiteView, fid: Fid, bridge_port: BridgePortId) -> bool {
-    let Some(BridgePortRoute::Tunnel { peer, .. }) = site.route(fid, bridge_port) else {
-        return false;
-    };
-    site.tables.underlay.peers.get(peer.index()).is_some_and(|peer| !peer.is_host)
+fn gateways(site: &SiteView, hosts: &Members) -> BTreeMap<Name, u64> {
+    let names = trunk_hosts(&site.topology);
+    if names.len() < 2 || !names.contains(&site.view.host) {
+        return BTreeMap::new();
+    }
+    let incarnation = |name| hosts.by_name(name).map_or(0, |member| member.incarnation);
+    names.into_iter().map(|name| (name.clone(), incarnation(name))).collect()
 }
 
 /// Returns the bridge port of the host itself, as opposed to the segments that are reached through its tunnel.
@@ -283,7 +317,10 @@ fn host_port(
     fid: Option<Fid>,
     host: NodeId,
 ) -> Option<BridgePortId> {
+    peer_port(site, fid, Name::of_peer(&hosts.get(host)?.name))
+}
+
+fn peer_port(site: &SiteView, fid: Option<Fid>, port: Name) -> Option<BridgePortId> {
     let (domain, _) = site.numbering.domain_of(fid?)?;
-    site.numbering
-        .bridge_port_id(domain, &BridgePortKey::Peer(Name::of_peer(&hosts.get(host)?.name)))
+    site.numbering.bridge_port_id(domain, &BridgePortKey::Peer(port))
 }

@@ -2,7 +2,7 @@
 
 mod file;
 mod format;
-mod peers;
+mod siblings;
 
 use std::collections::BTreeSet;
 use std::io;
@@ -28,6 +28,8 @@ const SCAN: Duration = Duration::from_secs(1);
 const SCAN_PER_ENTRY: Duration = Duration::from_micros(100);
 /// Timeout for loading the file of recent MACs.
 const LOAD: Duration = Duration::from_secs(5);
+/// Maximum number of MACs that [`list`] returns. They must fit one message.
+const LISTED: usize = 1 << 14;
 /// Buckets of the MAC table that are read under one lock.
 const BUCKETS: u64 = 512;
 
@@ -42,7 +44,7 @@ pub fn start(shared: &Arc<Shared>, cluster: &Cluster, state: &Path) -> io::Resul
     let (shared, arrivals) = (Arc::clone(shared), Arrivals::default());
     let (load, loaded) = oneshot::channel();
     let copies = file::spawn(state, shared.clock, load)?;
-    tokio::spawn(peers::poll(Arc::clone(&shared), cluster.clone(), Arc::clone(&arrivals)));
+    tokio::spawn(siblings::follow(Arc::clone(&shared), cluster.clone(), Arc::clone(&arrivals)));
     tokio::spawn(async move {
         // Load the saved MACs before the first scan, because a takeover can come within a second of startup and needs
         // them.
@@ -67,7 +69,8 @@ pub fn start(shared: &Arc<Shared>, cluster: &Cluster, state: &Path) -> io::Resul
 pub fn list(shared: &Shared) -> v1::ListMacsResponse {
     let (site, known) = (shared.site(), Arc::clone(&shared.recent_macs.lock()));
     let recent = known.merged(shared.now(), &site.topology, scan(shared));
-    let list = format::encode(recent.entries(), shared.now());
+    let newest = recent.entries().get(..LISTED).unwrap_or(recent.entries());
+    let list = format::encode(newest, shared.now());
     v1::ListMacsResponse { revision: site.revision.0, ..list }
 }
 

@@ -1,6 +1,7 @@
 //! The incremental sweep over all entries, for ageing, flushes and retired bridge ports.
 
 use super::{EntryView, MacWriter};
+use crate::mac::age::AgeEpoch;
 use crate::mac::bucket::LANES;
 use crate::mac::store::Location;
 use crate::mac::table::Hashed;
@@ -10,8 +11,8 @@ use crate::mac::word::Word;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     Keep,
-    /// Keep the entry and reset its age. Not for static entries.
-    Refresh,
+    /// Keep the entry, as if it had been idle for so many ageing steps. Not for static entries.
+    Refresh(u8),
     Remove,
 }
 
@@ -99,8 +100,9 @@ impl MacWriter {
                     }
                     return;
                 }
-                Verdict::Refresh => {
-                    let fresh = word.with_age(self.ages.epoch(view.fid, key));
+                Verdict::Refresh(idle_steps) => {
+                    let step = self.ages.epoch(view.fid, key).number().wrapping_sub(idle_steps);
+                    let fresh = word.with_age(AgeEpoch::new(step));
                     match self.live.replace(location, word, fresh) {
                         Ok(()) | Err(None) => return,
                         Err(Some(now)) => word = now,

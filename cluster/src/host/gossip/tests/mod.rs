@@ -10,6 +10,7 @@ use bridge_model::replicated::LogVersion;
 use bridge_model::site;
 use bridge_model::topology::Topology;
 use bridge_model::types::Revision;
+use cluster_mac_sync::MacDomain;
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom as _;
 use rand::{Rng as _, SeedableRng as _};
@@ -277,4 +278,19 @@ fn host_calls_all_members_while_one_runs_release_0_1_0() {
 
     assert_eq!(hear(LogVersion::V1), (hosts().end - 1, 0));
     assert_eq!(hear(LogVersion::V2), (STRANGER - 1, hosts().end - STRANGER));
+}
+
+#[test]
+fn macs_behind_vteps_go_only_to_gateways_whose_release_takes_them() {
+    let mut world = settled();
+    let macs = &mut world.machines[0].macs;
+    let domain = macs.domain(&MacDomain { bridge: bridge_of(HOST), payload_vid: None });
+    let tunnel = macs.port(&Name::of_peer(&"hv-1".parse().unwrap()));
+    macs.learned(world.now, domain, 2 << 32, tunnel);
+    for (version, is_sent) in [(LogVersion::V6, true), (LogVersion::V5, false)] {
+        world.machines[1].report.log_version = version;
+        world.run(3 * SECOND);
+        let has_it = [1, HOST].map(|at| world.machines[at].table.contains_key(&(2 << 32)));
+        assert_eq!(has_it, [is_sent, false]);
+    }
 }

@@ -16,6 +16,7 @@ use super::*;
 use crate::state::SiteView;
 use crate::state::testing;
 
+mod vteps;
 mod withdrawals;
 
 const SITE: &str = "\

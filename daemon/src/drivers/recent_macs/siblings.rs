@@ -1,13 +1,11 @@
-//! Reads the recent MACs of the other gateways.
-//!
-//! A newly installed gateway has none of its own. A backup also misses an end host behind an external VTEP that floods
-//! nothing, because MAC sync does not carry those.
+//! Reads the recent MACs of each sibling once, because a gateway that has just started lacks those that have left the
+//! tables.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bridge_model::replicated::{ApiRole, Member, NodeId};
+use bridge_model::replicated::{ApiRole, LogVersion, Member, NodeId};
 use cluster::host::{Call, Cluster};
 use cluster::security::Caller;
 use failover::announce::RecentMac;
@@ -18,23 +16,29 @@ use super::format::decode;
 use super::{Arrivals, SCAN, siblings};
 use crate::state::Shared;
 
-/// Interval between two polls of one gateway. A poll that fails is repeated after `SCAN`.
-const INTERVAL: Duration = Duration::from_secs(60);
+/// A release before 0.6.0 does not share the MACs behind external VTEPs, so its list is read again at this interval.
+const OLD_RELEASE_INTERVAL: Duration = Duration::from_secs(60);
 const PAGE_SIZE: i32 = 10_000;
 
-pub(super) async fn poll(shared: Arc<Shared>, cluster: Cluster, arrivals: Arrivals) {
-    let mut due: BTreeMap<NodeId, Duration> = BTreeMap::new();
+/// Runs until the runtime ends. A read that fails is repeated after `SCAN`.
+pub(super) async fn follow(shared: Arc<Shared>, cluster: Cluster, arrivals: Arrivals) {
+    let mut read_at: BTreeMap<NodeId, Duration> = BTreeMap::new();
     loop {
         // Go by the running site, because the list drops the MACs of bridges that it lacks.
         let (state, site) = (cluster.state(), Arc::clone(&shared.site().topology));
         let hosts = siblings(&site, &shared.host.name);
-        for host in hosts {
-            if let Some(member) = state.members.by_name(host)
-                && due.get(&member.id).is_none_or(|at| shared.now() >= *at)
+        let members: Vec<_> = hosts.iter().filter_map(|host| state.members.by_name(host)).collect();
+        let is_old = |member: &Member| {
+            cluster.report_of(member).is_some_and(|last| last.report.log_version < LogVersion::V6)
+        };
+        for member in members {
+            let is_due =
+                |at: &Duration| is_old(member) && shared.now() >= *at + OLD_RELEASE_INTERVAL;
+            if read_at.get(&member.id).is_none_or(is_due)
                 && let Some(macs) = read(&shared, &cluster, member).await
             {
                 arrivals.put(macs);
-                due.insert(member.id, shared.now() + INTERVAL);
+                read_at.insert(member.id, shared.now());
             }
         }
         drop((state, site));
@@ -42,7 +46,7 @@ pub(super) async fn poll(shared: Arc<Shared>, cluster: Cluster, arrivals: Arriva
     }
 }
 
-/// Polls one gateway. Returns `None` if it did not answer.
+/// Reads one gateway's list. Returns `None` if it did not answer.
 async fn read(shared: &Shared, cluster: &Cluster, member: &Member) -> Option<Vec<RecentMac>> {
     let request = v1::ListMacsRequest { recent: true, page_size: PAGE_SIZE, ..Default::default() };
     let call = Call {
