@@ -18,6 +18,7 @@ use crate::neighbors::NeighborTable;
 use crate::pending::PendingMacs;
 use crate::pins::PinTable;
 use crate::policer::PolicerRegistry;
+use crate::standby_trunk::StandbyListener;
 use crate::strays::Strays;
 use crate::takeover_monitor::TakeoverMonitor;
 use crate::underlay::UnderlayRegistry;
@@ -93,13 +94,14 @@ pub struct LiveState {
     pub(crate) lags: LagRegistry,
     /// The token buckets of rate limits.
     policers: PolicerRegistry,
+    standby_listener: StandbyListener,
     pub(crate) takeover_monitor: TakeoverMonitor,
     pub(crate) strays: Strays,
     pub(crate) duplicates: DuplicateFilter,
 }
 
 impl LiveState {
-    /// Allocates the state for workers with this counter layout, about 3 MiB.
+    /// Allocates the state for workers with this counter layout, about 4 MiB.
     pub fn new(layout: CounterLayout) -> Self {
         Self {
             fids: (0..=u16::MAX).map(|_| AtomicU8::new(0)).collect(),
@@ -118,6 +120,7 @@ impl LiveState {
             neighbors: NeighborTable::new(),
             lags: LagRegistry::default(),
             policers: PolicerRegistry::default(),
+            standby_listener: StandbyListener::default(),
             takeover_monitor: TakeoverMonitor::default(),
             strays: Strays::default(),
             duplicates: DuplicateFilter::default(),
@@ -181,6 +184,11 @@ impl LiveState {
 
     pub fn policers(&self) -> &PolicerRegistry {
         &self.policers
+    }
+
+    #[inline]
+    pub fn standby_listener(&self) -> &StandbyListener {
+        &self.standby_listener
     }
 
     pub fn takeover_monitor(&self) -> &TakeoverMonitor {

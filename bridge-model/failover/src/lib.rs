@@ -43,6 +43,7 @@ pub mod probing;
 pub mod readiness;
 pub mod rebalance;
 pub mod spof;
+pub mod standby_trunk;
 mod switch_port;
 pub mod switchover;
 mod timing;

@@ -8,7 +8,7 @@ pub struct Change {
     /// The address in the low 48 bits.
     pub mac: u64,
     pub fid: Fid,
-    /// The local port or the external VTEP from which a frame of the MAC came. `None` if the MAC is gone or behind
+    /// The local port, standby segment or external VTEP from which a frame of the MAC came. `None` if the MAC is gone or behind
     /// another host, even if it was never reported.
     pub bridge_port: Option<BridgePortId>,
     /// Whether the change overrules what other gateways say of the MAC. It does not if the entry has merely aged or was

@@ -215,6 +215,9 @@ fn send_each<I: Io>(
     Handled { ready, counted }: Handled,
     ingress: &Ingress,
 ) {
+    if image.live.standby_listener().is_on() {
+        failover::note_group_frames(image, frames, scratch, ingress);
+    }
     for (index, frame) in frames.drain(..).enumerate().take(BURST) {
         let (action, rx_meta) = (scratch.actions[index], scratch.rx_metas[index]);
         if ready.contains(index) {

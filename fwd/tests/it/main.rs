@@ -34,6 +34,7 @@ mod redirect;
 mod rules;
 mod scale;
 mod seeds;
+mod standby_trunk;
 mod takeover_monitor;
 mod transit;
 mod tunnels;

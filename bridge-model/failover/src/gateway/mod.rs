@@ -21,6 +21,7 @@ mod claims;
 mod deadlines;
 mod eligibility;
 mod forwarding;
+mod gaps;
 mod peers;
 mod standby;
 mod switchover;
@@ -50,6 +51,7 @@ use self::deadlines::TrunkRows;
 pub use deadlines::{DeadlineSlot, NEVER};
 pub use eligibility::{Isolation, LagHold, Peer, StepBack, Underlay};
 pub use forwarding::Change;
+pub use gaps::Gap;
 pub use standby::Progress;
 pub use switchover::Exit;
 pub use takeover::Takeover;
@@ -168,6 +170,7 @@ pub struct Gateway {
     overview: Arc<Overview>,
     overview_at: Duration,
     claims: Claims,
+    gaps: Vec<Gap>,
     trunk_faults: Faults,
     trunk_faults_at: Duration,
     moves: Moves,
@@ -227,6 +230,7 @@ impl Gateway {
             overview: Arc::default(),
             overview_at: now,
             claims: Claims::new(now, run, host),
+            gaps: Vec::new(),
             trunk_faults: Faults::new(),
             trunk_faults_at: now,
             moves: Moves::default(),

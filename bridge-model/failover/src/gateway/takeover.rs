@@ -79,6 +79,8 @@ impl Gateway {
                 let had_failed = succession.had_failed;
                 let lost = self.frames_lost_since(gateway, &from).filter(|_| had_failed);
                 let gap = now.saturating_sub(lost.map_or(last_sign, |lost| lost.min(last_sign)));
+                let began = now.saturating_sub(gap);
+                self.gaps.push(super::Gap { gateway: gateway.clone(), vids: vids.clone(), began });
                 let takeover = Takeover { gateway: gateway.clone(), vids, from, had_failed, gap };
                 self.taken_over.push((takeover, now));
             }

@@ -3,6 +3,7 @@
 mod announcements;
 mod mlag;
 mod monitor;
+mod standby_trunk;
 mod strays;
 mod takeover;
 
@@ -172,6 +173,7 @@ impl Control {
         if let Some(change) = tables {
             self.change_leases(change);
         }
+        self.failover.common.correct_macs(&actions);
         for action in actions {
             self.failover.common.execute(action, &mut self.failover.marks);
         }

@@ -130,6 +130,7 @@ fn run_once(common: &Common, marks: &mut Option<Marks>) {
         images.send(failed_over);
     }
     drop(images);
+    common.correct_macs(&actions);
     for action in actions {
         common.execute(action, marks);
     }

@@ -1,5 +1,5 @@
 //! Reads the recent MACs of each sibling once, because a gateway that has just started lacks those that have left the
-//! tables.
+//! tables. Also decides whether the workers listen on standby trunks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,6 +23,7 @@ const PAGE_SIZE: i32 = 10_000;
 /// Runs until the runtime ends. A read that fails is repeated after `SCAN`.
 pub(super) async fn follow(shared: Arc<Shared>, cluster: Cluster, arrivals: Arrivals) {
     let mut read_at: BTreeMap<NodeId, Duration> = BTreeMap::new();
+    let live = Arc::clone(shared.learning.lock().learner.live());
     loop {
         // Go by the running site, because the list drops the MACs of bridges that it lacks.
         let (state, site) = (cluster.state(), Arc::clone(&shared.site().topology));
@@ -31,6 +32,9 @@ pub(super) async fn follow(shared: Arc<Shared>, cluster: Cluster, arrivals: Arri
         let is_old = |member: &Member| {
             cluster.report_of(member).is_some_and(|last| last.report.log_version < LogVersion::V6)
         };
+        // An older release's announcements look like those of a VM that has moved.
+        let listens = !hosts.is_empty() && !members.iter().any(|member| is_old(member));
+        live.standby_listener().set_on(listens);
         for member in members {
             let is_due =
                 |at: &Duration| is_old(member) && shared.now() >= *at + OLD_RELEASE_INTERVAL;

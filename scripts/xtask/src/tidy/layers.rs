@@ -33,6 +33,7 @@ const FWD: Layers = &[
         "pending",
         "pins",
         "policer",
+        "standby_trunk",
         "strays",
         "takeover_monitor",
         "underlay",
@@ -52,7 +53,7 @@ const FAILOVER: Layers = &[
     &["comparison"],
     &["gateway", "spof"],
     &["announce", "coverage"],
-    &["readiness", "rebalance", "transit"],
+    &["readiness", "rebalance", "standby_trunk", "transit"],
     &["trunks"],
 ];
 

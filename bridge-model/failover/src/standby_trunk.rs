@@ -1,0 +1,81 @@
+//! Decides which MACs moved from the overlay to the physical network while nobody forwarded their VLAN (redundancy
+//! rule 6).
+//!
+//! A standby trunk hears the broadcasts of such a VM. It also hears those that the forwarder floods for VMs that have
+//! not moved, but then the same broadcast reaches this host from the overlay too. What came before the gap is left
+//! out: the forwarder has reported it, and this host may have missed the overlay's copy.
+
+use std::time::Duration;
+
+use crate::announce::MacSide;
+
+/// How far apart the overlay's and the trunk's copy of a frame may arrive.
+const COPY_SKEW: Duration = Duration::from_millis(100);
+/// How long before the gap a move may have gone unreported, because the forwarder had yet to notice its fault.
+const UNREPORTED: Duration = Duration::from_millis(250);
+
+/// What the new forwarder does about a MAC before its first announcements.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Correction {
+    /// Learn the MAC on the segment.
+    ToSegment,
+    /// Remove the MAC, so that it is announced to neither side.
+    Forget,
+}
+
+/// The last broadcast or multicast frame of a MAC on a standby trunk, other than a gateway's announcement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StandbySighting {
+    /// How long ago the trunk received it.
+    pub on_trunk: Duration,
+    /// How long ago the bridge last received such a frame of the MAC, from a tunnel or another port.
+    pub in_bridge: Option<Duration>,
+}
+
+impl StandbySighting {
+    /// Whether the old forwarder may not have seen the frame, if the VLAN has not been forwarded for `gap`.
+    pub fn is_unreported(self, gap: Duration) -> bool {
+        self.on_trunk <= gap + UNREPORTED
+            && self.in_bridge.is_none_or(|ago| ago > self.on_trunk + COPY_SKEW)
+    }
+
+    /// Returns the correction at a takeover after `gap`, for a MAC that this host believes to be on `side`.
+    pub fn correction(self, gap: Duration, side: MacSide) -> Option<Correction> {
+        let correction = match side {
+            MacSide::Overlay => Correction::ToSegment,
+            // A forwarder that is cut off floods its own VMs' frames until its lease ends, and no copy arrives.
+            MacSide::Uncertain => Correction::Forget,
+            MacSide::Vlan(_) => return None,
+        };
+        self.is_unreported(gap).then_some(correction)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bridge_model::types::VlanId;
+
+    use super::*;
+
+    fn correction(on_trunk: u64, in_bridge: Option<u64>, side: MacSide) -> Option<Correction> {
+        let ago = Duration::from_millis;
+        StandbySighting { on_trunk: ago(on_trunk), in_bridge: in_bridge.map(ago) }
+            .correction(ago(1000), side)
+    }
+
+    #[test]
+    fn only_a_frame_of_the_gap_without_a_copy_from_the_overlay_moves_a_vm() {
+        let moves = |on_trunk, in_bridge| {
+            correction(on_trunk, in_bridge, MacSide::Overlay) == Some(Correction::ToSegment)
+        };
+        assert!(moves(1250, None) && !moves(1251, None));
+        assert!(moves(500, Some(601)) && !moves(500, Some(600)));
+        assert!(!moves(500, Some(10)), "it has moved back");
+    }
+
+    #[test]
+    fn mac_behind_a_gateway_is_only_forgotten_and_a_server_is_left_alone() {
+        assert_eq!(correction(0, None, MacSide::Uncertain), Some(Correction::Forget));
+        assert_eq!(correction(0, None, MacSide::Vlan(VlanId::MIN)), None);
+    }
+}
