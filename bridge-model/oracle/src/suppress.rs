@@ -40,13 +40,13 @@ impl Oracle {
         if transit.header.destination != REFRESH || transit.tags_kept() > 0 {
             return false;
         }
-        let runs_evpn = self.site.topology.runs_evpn(&self.site.view.host);
+        let advertises = self.site.topology.advertises_addresses(&self.site.view.host);
         let bridge = self.site.bridge(bridge);
         let frame = transit.untagged();
         let is_discovery = frame[12..14] == ETHER_TYPE_IPV6.to_be_bytes()
             && frame.get(20) == Some(&58)
             && matches!(frame.get(54), Some(134..=136));
-        bridge.is_some_and(|it| it.neighbor_suppression || runs_evpn && it.vni.is_some())
+        bridge.is_some_and(|it| it.neighbor_suppression || advertises && it.vni.is_some())
             && (is_discovery || frame[12..14] == ETHER_TYPE_ARP.to_be_bytes())
     }
 

@@ -137,6 +137,7 @@ fn of_object(object: &Object) -> LogVersion {
         .max(of_preferred_vids(object))
         .max(of_vni_ranges(object))
         .max(of_tunnel_admin(object))
+        .max(of_address_routes(object))
 }
 
 /// Version 2 is needed for `nativeEgress` on a trunk and `dot1qTunnel` on a bridge.
@@ -253,6 +254,11 @@ fn of_vni_ranges(object: &Object) -> LogVersion {
 
 fn of_tunnel_admin(object: &Object) -> LogVersion {
     let is_newer = matches!(object.bare(), Object::Tunnel(tunnel) if !tunnel.admin.is_up());
+    if is_newer { LogVersion::V6 } else { LogVersion::V1 }
+}
+
+fn of_address_routes(object: &Object) -> LogVersion {
+    let is_newer = matches!(object.bare(), Object::TunnelZone(zone) if !zone.address_routes);
     if is_newer { LogVersion::V6 } else { LogVersion::V1 }
 }
 
@@ -391,6 +397,14 @@ mod tests {
         for (admin, version) in [("up", LogVersion::V1), ("down", LogVersion::V6)] {
             let text =
                 format!("tunnels: [{{name: hv, zone: dc, remote: 192.0.2.9, admin: {admin}}}]");
+            assert_eq!(of_site(&crate::site::parse_objects("test", &text).unwrap()), version);
+        }
+    }
+
+    #[test]
+    fn zone_without_address_routes_needs_log_version_6() {
+        for (is_on, version) in [(true, LogVersion::V1), (false, LogVersion::V6)] {
+            let text = format!("tunnelZones: [{{name: dc, kind: vxlan, addressRoutes: {is_on}}}]");
             assert_eq!(of_site(&crate::site::parse_objects("test", &text).unwrap()), version);
         }
     }

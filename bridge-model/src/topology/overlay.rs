@@ -330,6 +330,10 @@ site_keys! {
         /// through FRR, a `hardware_vtep` database, or a client of the API.
         control_plane: ControlPlane = ControlPlane::None => Key::new("controlPlane", CONTROL_PLANE)
             .note("See [Controllers](../integrate/external-vteps.md#controllers).");
+        /// With EVPN, the zone's hosts advertise the IP addresses of their end hosts in MAC/IP routes, and ask the
+        /// owners for them every 20 s. A fabric that does not route for these bridges can do without.
+        address_routes: bool = true => Key::new("addressRoutes", BOOL)
+            .note("See [Addresses](../integrate/evpn.md#addresses-and-anycast-gateways).");
         /// The IP version of tunnels between its hosts; auto is IPv4 between two hosts that both have
         /// such a `vtep`, else IPv6.
         family: Option<IpFamily> = None => Key::new("ipVersion", IP_VERSION);
@@ -434,8 +438,17 @@ impl Tunnel {
 impl Topology {
     /// Whether a host is in a zone whose controller is EVPN.
     pub fn runs_evpn(&self, host: &Name) -> bool {
+        self.evpn_zone(host).is_some()
+    }
+
+    /// Whether a host advertises MAC/IP routes.
+    pub fn advertises_addresses(&self, host: &Name) -> bool {
+        self.evpn_zone(host).is_some_and(|zone| zone.address_routes)
+    }
+
+    fn evpn_zone(&self, host: &Name) -> Option<&TunnelZone> {
         let mut zones = self.tunnel_zones.values();
-        zones.any(|zone| zone.control_plane == ControlPlane::Evpn && zone.hosts.contains(host))
+        zones.find(|zone| zone.control_plane == ControlPlane::Evpn && zone.hosts.contains(host))
     }
 
     /// The bridges of this site that a tunnel carries, each once.

@@ -279,6 +279,7 @@ fn zone() -> TunnelZone {
         dscp: "0".to_owned(),
         ecn: false,
         control_plane: None,
+        address_routes: None,
         ttl: None,
         fragmentation: None,
         bfd: Some(BfdTimers { interval, multiplier: 3 }),

@@ -25,6 +25,7 @@ pub const LATER_KEYS: &[LaterKey] = &[
     LaterKey { kind: Kind::AccessPort, path: "isolated", since: Release::V0_4 },
     LaterKey { kind: Kind::Tunnel, path: "vnis", since: Release::V0_5 },
     LaterKey { kind: Kind::Tunnel, path: "admin", since: Release::V0_6 },
+    LaterKey { kind: Kind::TunnelZone, path: "address_routes", since: Release::V0_6 },
 ];
 
 /// The paths of the fields of `resource` that a client of this release may not know.

@@ -243,6 +243,7 @@ impl From<&TunnelZone> for v1::TunnelZone {
                 ControlPlane::Ovsdb => Some(v1::tunnel_zone::ControlPlane::Ovsdb.into()),
                 ControlPlane::Api => Some(v1::tunnel_zone::ControlPlane::Api.into()),
             },
+            address_routes: (!zone.address_routes).then_some(false),
         }
     }
 }
@@ -290,6 +291,7 @@ pub fn tunnel_zone(path: &str, id: Name, zone: &v1::TunnelZone) -> Read<TunnelZo
         fragmentation: fragmentation(&at("fragmentation"), zone.fragmentation.unwrap_or(0))?,
         bfd: bfd(&at("bfd"), zone.bfd.as_ref())?,
         control_plane: control_plane(&at("control_plane"), zone.control_plane.unwrap_or(0))?,
+        address_routes: zone.address_routes.unwrap_or(true),
     })
 }
 

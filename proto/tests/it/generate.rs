@@ -328,6 +328,7 @@ fn tunnel_zone() -> impl Strategy<Value = TunnelZone> {
     let ttl = prop_oneof![Just(TunnelZone::DEFAULT_TTL), 1..=u8::MAX];
     let planes = [ControlPlane::Evpn, ControlPlane::Ovsdb, ControlPlane::Api];
     let plane = prop_oneof![Just(ControlPlane::None), select(planes.to_vec())];
+    let plane = (plane, any::<bool>());
     let outer = (dscp, any::<bool>(), ttl, fragmentation);
     (name(), kind, family, vec(name(), 0..3), checksum, port, outer, bfd(), plane).prop_map(
         |(
@@ -339,11 +340,12 @@ fn tunnel_zone() -> impl Strategy<Value = TunnelZone> {
             udp_port,
             (dscp, ecn, ttl, fragmentation),
             bfd,
-            control_plane,
+            (control_plane, address_routes),
         )| TunnelZone {
             name,
             kind,
             control_plane,
+            address_routes,
             family,
             hosts,
             udp_checksum,

@@ -370,7 +370,7 @@ fn fid_table(
         snoops: bridge.is_some_and(|bridge| {
             !bridge.neighbor_suppression
                 && bridge.vni.is_some()
-                && local.topology.runs_evpn(&local.view.host)
+                && local.topology.advertises_addresses(&local.view.host)
         }),
         tunnel_mtu,
         clamp_mss: bridge.is_some_and(|bridge| bridge.mss_clamp),
