@@ -15,4 +15,7 @@ pub enum Handling {
     Repeated,
     /// The frame came from a local port, in reply to a refresh (rule S9). The other gateways have not seen it.
     Refreshed,
+    /// The frame came from a tunnel, for the source of refreshes: a reply that another host has passed on, or its
+    /// greeting (rule S11).
+    Relayed,
 }

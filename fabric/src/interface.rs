@@ -83,7 +83,7 @@ pub enum Event {
     Mac(Vni, IndividualMac),
     /// A MAC is no longer behind a port of this host.
     MacGone(Vni, IndividualMac),
-    /// The owner of an IP address by ARP or ND, wherever it is; `None` if it is no longer known.
+    /// The owner of an IP address that this host advertises, sent again whenever it is heard; `None` withdraws it.
     Address(Vni, IpAddr, Option<Owner>),
     /// All local MACs have been sent. Sent once per session.
     Synced,

@@ -27,7 +27,7 @@ pub struct Fabric {
     pub(crate) routes: Facts<IpNet, Vec<NextHop>, { limits::ROUTES }>,
     pub(crate) reported: Facts<String, String, { limits::PROBLEMS }>,
     pub(crate) macs: Macs,
-    /// The owner of each IP address that this host has learned.
+    /// The owner of each IP address that this host advertises.
     addresses: BTreeMap<(Vni, IpAddr), Owner>,
     pub(crate) derived: Derived,
     /// Whether `derived` must be recomputed.
@@ -187,12 +187,23 @@ impl Fabric {
         }
     }
 
-    /// Replaces the IP addresses that this host has learned.
-    pub fn set_addresses(&mut self, addresses: BTreeMap<(Vni, IpAddr), Owner>) {
-        let (old, new) = (std::mem::replace(&mut self.addresses, addresses), &self.addresses);
+    /// Sets or removes the owner of an IP address. The controller is told even if the owner is the same, because that
+    /// outdates a route from elsewhere.
+    pub fn set_address(&mut self, key: (Vni, IpAddr), owner: Option<Owner>) {
+        match owner {
+            Some(owner) => self.addresses.insert(key, owner),
+            None => self.addresses.remove(&key),
+        };
         if let Some(outbox) = &mut self.outbox {
-            let changed = old.keys().chain(new.keys()).filter(|key| old.get(key) != new.get(key));
-            outbox.addresses.extend(changed.map(|key| (*key, new.get(key).copied())));
+            outbox.addresses.insert(key, owner);
+        }
+    }
+
+    /// Removes the IP addresses of the VNIs that `is_gone` selects.
+    pub fn remove_addresses(&mut self, is_gone: impl Fn(Vni) -> bool) {
+        let gone: Vec<_> = self.addresses.keys().filter(|key| is_gone(key.0)).copied().collect();
+        for key in gone {
+            self.set_address(key, None);
         }
     }
 

@@ -75,6 +75,8 @@ pub enum ProtocolEvent {
     /// A copy of an ARP or ND frame in a bridge with `neighborSuppression`, with how the worker handled it and the mark
     /// that identifies its source segment. `bytes` is as for [`Self::TooBig`].
     Neighbor(Handling, Mark),
+    /// A copy of an ARP or ND frame that was dropped as `trunk_standby`. `bytes` is the whole frame.
+    Overheard { interface: InterfaceId },
 }
 
 /// A frame for the protocol thread.

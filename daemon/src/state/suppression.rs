@@ -1,9 +1,10 @@
 //! Requests to the protocol thread, which owns the ARP and ND suppression cache.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use bridge_model::types::{BridgePortRef, Fid, MacAddr};
-use protocols::suppression::{Entry, Key, Owner};
+use protocols::suppression::{Binding, Entry, Key, Sighting};
 use tokio::sync::oneshot;
 
 /// Selects cache entries. A field that is `None` matches all.
@@ -25,10 +26,12 @@ impl Selection {
 /// The cache's news for EVPN.
 #[derive(Debug, Default)]
 pub struct Addresses {
-    /// The version of the cache and the owner of each address in it, unless the caller has that version.
-    pub owners: Option<(u64, Vec<(Key, Owner)>)>,
-    /// The addresses whose owners are due for a refresh.
-    pub due: Vec<(Key, MacAddr)>,
+    /// The addresses that have been heard of or have changed.
+    pub sightings: Vec<(Key, Option<Sighting>)>,
+    /// The domains in which another gateway has greeted this host.
+    pub greeted: BTreeSet<Fid>,
+    /// Whether earlier frames still wait for a worker.
+    pub is_congested: bool,
     /// The replies to refreshes that local ports have received.
     pub replies: Vec<(Fid, Vec<u8>)>,
 }
@@ -40,10 +43,14 @@ pub enum Request {
     List(Selection, oneshot::Sender<Vec<Entry>>),
     /// Flush the selected learned entries, and reply with their count.
     Flush(Selection, oneshot::Sender<usize>),
-    /// Take the news for EVPN, for a caller that has this version of the cache.
-    Addresses(Option<u64>, oneshot::Sender<Addresses>),
-    /// Send these frames, each to a bridge port. Other hosts do not learn their source.
-    Send(Vec<(BridgePortRef, Vec<u8>)>),
-    /// Set a controller's IP-to-MAC bindings, or remove those whose MAC is `None`.
-    Bind(Vec<(Key, Option<MacAddr>)>),
+    /// Start to collect news for EVPN.
+    Subscribe,
+    /// Stop collecting news.
+    Unsubscribe,
+    /// Take the news for EVPN, and send these frames, each to a bridge port. Other hosts do not learn their source.
+    Exchange(Vec<(BridgePortRef, Vec<u8>)>, oneshot::Sender<Addresses>),
+    /// Announce these MACs by RARP, each as if it had spoken behind its bridge port.
+    Announce(Vec<(BridgePortRef, MacAddr)>),
+    /// Set a controller's IP-to-MAC bindings, or remove those that are `None`.
+    Bind(Vec<(Key, Option<Binding>)>),
 }

@@ -5,7 +5,7 @@ use bridge_model::types::InterfaceId;
 use super::control::Punt;
 use super::egress::{Delivery, Egress, Flooding, Ingress, Outgoing};
 use super::lanes::{Lanes, fill};
-use super::lookup::{LearnSender, SlowLookup, select_arp_nd};
+use super::lookup::{LearnSender, SlowLookup, copy_dropped_arp_nd, select_arp_nd};
 use super::police::Policed;
 use super::rewrite::{rewrite_burst, rewrite_burst_for_lag};
 use super::scratch::{Action, Punted, Scratch};
@@ -72,6 +72,9 @@ impl<I: Io> Burst for BurstJob<'_, I> {
                 policed = Policed::ingress(egress, image, frames, scratch, &ingress);
             }
             if policed.excess == all {
+                if image.has_suppression {
+                    copy_dropped_arp_nd(image, frames, scratch, all, egress, &ingress);
+                }
                 io.release(frames);
                 return Pause::after_excess(interface, count);
             }
@@ -104,6 +107,10 @@ impl<I: Io> Burst for BurstJob<'_, I> {
             let known = lookup::resolve_known(image, scratch, count, undecided - requests);
             let mut known = stage.run(kernel, frames, scratch, undecided, known, requests);
             let refused = stage.storm_dropped;
+            if image.has_suppression {
+                let dropped = (all - undecided) | refused;
+                copy_dropped_arp_nd(image, frames, scratch, dropped, egress, &ingress);
+            }
             io.stage_done(Stage::Lookup);
             if egress.backlog.has_unicast() {
                 egress.release_ahead_of(io, image, scratch, count, now);

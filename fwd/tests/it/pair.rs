@@ -233,6 +233,8 @@ impl Pair {
             if let ProtocolEvent::Neighbor(handling, _) = event.event {
                 let is_answered = matches!(outcome, Outcome::Answered(_));
                 assert_eq!(handling == Handling::Answered, is_answered, "{at}");
+            } else if let ProtocolEvent::Overheard { .. } = event.event {
+                assert_eq!(*outcome, Outcome::Dropped(DropReason::TrunkStandby), "{at}");
             } else {
                 got.push(event.event);
             }
@@ -273,6 +275,9 @@ fn check_event(
             let is_tagged = matches!(frame[12..14], [0x81, 0x00] | [0x88, 0xa8]);
             let untagged = [&frame[..12], &frame[if is_tagged { 16 } else { 12 }..]].concat();
             assert_eq!(*event.bytes, *untagged, "{at}");
+        }
+        ProtocolEvent::Overheard { interface: heard_on } => {
+            assert_eq!((heard_on, &*event.bytes), (interface, frame), "{at}");
         }
         ProtocolEvent::Lacp { .. } => panic!("{at}: there are no aggregations"),
         ProtocolEvent::Switchover(_) => panic!("{at}: no VLAN passes"),

@@ -15,6 +15,7 @@ use wire::ethernet;
 use wire::host_message::{self, Carrier};
 use wire::ip::{self, Datagram};
 use wire::neighbor::Arp;
+use wire::reserved::REFRESH;
 use wire::tunnel::{Mark, gre_header, vxlan_header};
 
 use crate::bench::Bench;
@@ -50,7 +51,11 @@ tunnelZones:
 ";
 
 fn bench() -> Bench {
-    let topology = site::parse("site.yaml", SITE).unwrap();
+    bench_of(SITE)
+}
+
+fn bench_of(text: &str) -> Bench {
+    let topology = site::parse("site.yaml", text).unwrap();
     let bench = Bench::new(topology, generate::view(), Isa::detect());
     for peer in ["192.0.2.2", "192.0.2.3"] {
         let state = bench.learner.live().underlay().next_hop((UP, None, peer.parse().unwrap()));
@@ -335,4 +340,30 @@ fn arp_request_for_a_known_address_is_answered_and_not_flooded() {
     bench.flush(&bridge_model::compile::Scope::Bridge(name("web")), later(120));
     bench.frame(later(120), A2, &frame(BROADCAST, ANN, 0));
     assert_eq!(bench.frame(later(120), A2, &asked).sent.len(), 3);
+}
+
+#[test]
+fn s10_replies_to_refreshes_reach_the_protocol_thread_whatever_limits_their_port_exceeds() {
+    let ann = MacAddr::from_u64(ANN);
+    let reply = Arp {
+        operation: Arp::REPLY,
+        sender_mac: ann,
+        sender: [10, 0, 0, 1].into(),
+        target_mac: REFRESH,
+        target: [0; 4].into(),
+    };
+    for limit in ["", ", stormControl: {unknownUnicast: 10}", ", rateLimit: {ingress: 64kbit}"] {
+        let text = SITE.replace("interface: eth2", &format!("interface: eth2{limit}"));
+        let mut bench = bench_of(&text);
+        let mut copies = |destination| {
+            let frame = reply.frame(destination, ann);
+            let is_copied = |_: &u32| {
+                bench.frame(NOW, A2, &frame);
+                bench.protocols.pop().is_ok()
+            };
+            (0..3000).filter(is_copied).count()
+        };
+        assert!(copies(MacAddr::BROADCAST) <= 1000, "{limit}");
+        assert_eq!(copies(REFRESH), 3000, "{limit}");
+    }
 }

@@ -7,7 +7,7 @@ use bridge_model::compile::{FidTable, Numbering, Tables};
 use bridge_model::topology::{StaticKey, StaticMac, Topology};
 use bridge_model::types::{Fid, SharedMap, SharedVec};
 
-use super::Seeds;
+use super::{Seeds, StandbyVlans};
 
 /// The site settings that a [`Cache`](super::Cache) needs.
 #[derive(Debug, Default)]
@@ -18,6 +18,8 @@ pub struct Domains {
     pub snooping: SharedMap<Fid, ()>,
     /// The IP addresses of the domains' static MACs.
     pub seeds: Seeds,
+    /// The domains' VLANs for which this host is the backup.
+    pub standby: StandbyVlans,
     fids: SharedVec<FidTable>,
     static_macs: SharedMap<StaticKey, StaticMac>,
 }
@@ -50,6 +52,7 @@ impl Domains {
         for (key, ..) in self.static_macs.diff(&site.static_macs) {
             stale.extend(numbering.fid_of_bridge(&key.bridge, None));
         }
+        self.standby.update(&stale, &self.fids, tables);
         self.seeds.update(&stale, site, numbering);
         (self.fids, self.static_macs) = (tables.fids.clone(), site.static_macs.clone());
     }

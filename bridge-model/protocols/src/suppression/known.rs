@@ -2,16 +2,20 @@
 
 use std::time::Duration;
 
-use bridge_model::types::MacAddr;
+use bridge_model::types::{BridgePortId, MacAddr};
 
 use super::message::Claim;
-use super::{Cache, Entry, Key, Owner, Seeded, State};
+use super::{Cache, Entry, Key, Owner, Seeded, Sighting, State};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Known {
     pub(super) mac: MacAddr,
     is_router: Option<bool>,
     pub(super) is_seeded: bool,
+    /// Whether the seed is only a route, which the claim of another MAC replaces.
+    pub(super) yields: bool,
+    /// The bridge port by which `mac` last sent a message about the address.
+    via: Option<BridgePortId>,
     /// When `mac` last sent a message about the address.
     heard: Option<Duration>,
     /// When `mac` last sent a message with everything that a reply needs; `None` if the entry has become unconfirmed
@@ -19,9 +23,7 @@ pub(super) struct Known {
     confirmed: Option<Duration>,
     /// When an unanswered request was forwarded to `mac`.
     asked: Option<Duration>,
-    /// When `mac` was last due for a refresh.
-    refreshed: Option<Duration>,
-    /// When an end host last probed for the address.
+    /// When `mac` last probed for the address.
     probed: Option<Duration>,
     /// When another MAC last took the address or, for a seeded address, claimed it.
     contested: Option<(Duration, MacAddr)>,
@@ -31,7 +33,7 @@ pub(super) struct Known {
     pub(super) published: Option<Owner>,
 }
 
-fn is_within(moment: Option<Duration>, span: Duration, now: Duration) -> bool {
+pub(super) fn is_within(moment: Option<Duration>, span: Duration, now: Duration) -> bool {
     moment.is_some_and(|moment| now.saturating_sub(moment) < span)
 }
 
@@ -41,10 +43,11 @@ impl Known {
             mac,
             is_router: None,
             is_seeded: false,
+            yields: false,
+            via: None,
             heard: None,
             confirmed: None,
             asked: None,
-            refreshed: None,
             probed: None,
             contested: None,
             moves: 0,
@@ -66,16 +69,22 @@ impl Known {
     }
 
     /// Updates the entry from a claim by `mac` (rule S5).
-    pub(super) fn record_claim(&mut self, now: Duration, mac: MacAddr, claim: Claim) {
+    pub(super) fn record_claim(
+        &mut self,
+        now: Duration,
+        via: BridgePortId,
+        mac: MacAddr,
+        claim: Claim,
+    ) {
         let is_claimed = matches!(claim, Claim::Owns { .. } | Claim::Uses);
-        if claim == Claim::Contests {
+        if claim == Claim::Contests && mac == self.mac {
             self.probed = Some(now);
         }
         if claim == Claim::Contests || (mac != self.mac && !is_claimed) {
             return self.unconfirm();
         }
         if mac != self.mac {
-            if self.is_seeded {
+            if self.is_seeded && !self.yields {
                 self.contested = Some((now, mac));
                 return;
             }
@@ -87,7 +96,7 @@ impl Known {
                 ..Self::new(mac)
             };
         }
-        self.heard = Some(now);
+        (self.heard, self.via) = (Some(now), Some(via));
         if let Claim::Owns { is_router } | Claim::Role { is_router } = claim {
             self.is_router = Some(is_router);
         }
@@ -107,16 +116,6 @@ impl Known {
         let is_due = !self.is_seeded && !is_recent && self.asked.is_none();
         if is_due {
             self.asked = Some(now);
-        }
-        is_due
-    }
-
-    /// Returns whether the owner is due for a refresh (rule S9), and if so starts the next `period`.
-    pub(super) fn begin_refresh(&mut self, now: Duration, period: Duration) -> bool {
-        let is_due =
-            !is_within(self.refreshed, period, now) && !is_within(self.probed, Cache::PROBING, now);
-        if is_due {
-            self.refreshed = Some(now);
         }
         is_due
     }
@@ -146,6 +145,11 @@ impl Known {
             && !is_overdue
             && !self.is_duplicate(now);
         self.last_owner().filter(|_| self.is_seeded || is_confirmed)
+    }
+
+    pub(super) const fn sighting(&self, is_static: bool) -> Sighting {
+        let Self { mac, is_router, via, heard, probed, .. } = *self;
+        Sighting { mac, is_router, is_static, via, heard, probed }
     }
 
     pub(super) fn entry(&self, key: Key, now: Duration) -> Entry {

@@ -6,6 +6,7 @@ use bridge_model::types::{IndividualMac, MacAddr};
 use wire::ethernet::{HEADER_LEN, Header};
 use wire::ip::{Packet, is_host_address};
 use wire::neighbor::{Arp, Discovery, ETHER_TYPE_ARP, advertising_router};
+use wire::reserved::REFRESH;
 
 /// The sender's claim about an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,7 +46,8 @@ impl Message {
         if IndividualMac::try_from(message.mac).is_err() {
             message.claim = Claim::Contests;
         }
-        is_host_address(message.ip).then_some(message)
+        // A switch may flood another gateway's refresh.
+        (is_host_address(message.ip) && message.mac != REFRESH).then_some(message)
     }
 
     fn of_arp(arp: &Arp) -> Option<Self> {

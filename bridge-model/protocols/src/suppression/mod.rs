@@ -2,29 +2,32 @@
 //!
 //! The cache decides for which addresses the workers may reply: those that the site seeds, and those that their owner
 //! has confirmed recently. Requests for all others are flooded, and the owner's reply confirms the entry. For EVPN, the
-//! cache also says which owners to ask, so that the addresses of silent end hosts stay (rule S9).
+//! cache also feeds a [`Watch`](watch::Watch), which decides what is advertised.
 
 mod domains;
 mod known;
 mod message;
 pub mod refresh;
 mod seeds;
+mod standby;
+pub mod watch;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
 use bridge_model::suppression::Handling;
-use bridge_model::types::{Fid, MacAddr};
+use bridge_model::types::{BridgePortId, BridgePortRef, Fid, MacAddr};
 
 pub use domains::Domains;
 use known::Known;
 use message::{Claim, Message};
 use seeds::Seeded;
 pub use seeds::Seeds;
+pub use standby::StandbyVlans;
 
 /// An address in a learning domain.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key {
     /// The learning domain.
     pub fid: Fid,
@@ -39,6 +42,32 @@ pub struct Owner {
     pub mac: MacAddr,
     /// Flag R of RFC 4861; false for IPv4.
     pub is_router: bool,
+}
+
+/// A controller's word on who has an address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Binding {
+    /// The controller has assigned the address to this MAC.
+    Assigned(MacAddr),
+    /// A VTEP has seen the address with this MAC. The claim of another MAC is newer, and replaces it (RFC 9721).
+    Learned(MacAddr),
+}
+
+/// What the cache knows about the last owner of an address, confirmed or not.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Sighting {
+    /// The owner.
+    pub mac: MacAddr,
+    /// Flag R, if it is known; false for IPv4.
+    pub is_router: Option<bool>,
+    /// Whether the site gives the address to a static MAC.
+    pub is_static: bool,
+    /// The bridge port by which the owner was last heard.
+    pub via: Option<BridgePortId>,
+    /// When the owner last sent a message about the address.
+    pub heard: Option<Duration>,
+    /// When the owner last probed for the address.
+    pub probed: Option<Duration>,
 }
 
 /// An action that the caller must perform.
@@ -90,8 +119,19 @@ pub struct Cache {
     /// The number of learned entries in each learning domain.
     learned: BTreeMap<Fid, usize>,
     seeds: Seeds,
-    /// Rises whenever [`Self::owners`] may have changed.
-    version: u64,
+    news: News,
+}
+
+/// The addresses whose [`Sighting`] may have changed; `None` while nobody takes them.
+#[derive(Clone, Debug, Default)]
+struct News(Option<BTreeSet<Key>>);
+
+impl News {
+    fn add(&mut self, key: Key) {
+        if let Some(keys) = &mut self.0 {
+            keys.insert(key);
+        }
+    }
 }
 
 impl Cache {
@@ -106,11 +146,6 @@ impl Cache {
     pub const VERIFY_AFTER: Duration = Duration::from_secs(10);
     /// How long the owner may take to reply to a forwarded request: `RETRANS_TIMER` of RFC 4861 section 10.
     pub const VERIFY_TIMEOUT: Duration = Duration::from_secs(1);
-    /// How often an address is refreshed within its ageing time.
-    pub const REFRESHES: u32 = 4;
-    /// The pause of refreshes after a probe for the address. Its sender would take a refresh for a rival's probe, for
-    /// up to 7 s (RFC 5227 section 2.1.1).
-    pub const PROBING: Duration = Duration::from_secs(10);
     /// The number of changes of owner that marks an address as a duplicate (RFC 9161 section 3.7).
     pub const DUPLICATE_MOVES: u8 = 5;
     /// How long a change of owner is remembered.
@@ -120,7 +155,7 @@ impl Cache {
     pub fn frame(
         &mut self,
         now: Duration,
-        fid: Fid,
+        BridgePortRef { fid, id: via }: BridgePortRef,
         handling: Handling,
         bytes: &[u8],
     ) -> Vec<Action> {
@@ -132,16 +167,19 @@ impl Cache {
         }
         let mut is_new_owner = false;
         if let Some(known) = self.entries.get_mut(&key) {
-            let before = known.last_owner();
-            known.record_claim(now, message.mac, message.claim);
-            self.version += u64::from(known.last_owner() != before);
+            let was_seeded = known.is_seeded;
+            known.record_claim(now, via, message.mac, message.claim);
+            if was_seeded && !known.is_seeded {
+                *self.learned.entry(fid).or_default() += 1;
+            }
+            self.news.add(key);
             is_new_owner = known.mac == message.mac && known.is_contested(now);
             actions.extend(publish(key, known, now));
         }
         let key = Key { fid, ip: message.target };
         let Some(asked) = self.entries.get_mut(&key) else { return actions };
         match handling {
-            Handling::Bridged | Handling::Refreshed => {}
+            Handling::Bridged | Handling::Refreshed | Handling::Relayed => {}
             // Also forward the request if the requester's MAC has changed, because the owner would have learned the new
             // MAC from it.
             Handling::Answered => {
@@ -174,6 +212,7 @@ impl Cache {
     pub fn seed(&mut self, now: Duration, seeds: Seeds) -> Vec<Action> {
         let mut actions = Vec::new();
         for old in self.seeds.missing_from(&seeds) {
+            self.news.add(old.key);
             let known = self.entries.remove(&old.key);
             actions.extend(known.and_then(|known| known.published).map(|_| Action::Flood(old.key)));
         }
@@ -183,21 +222,22 @@ impl Cache {
             }
             let known = self.entries.entry(new.key).or_insert_with(|| Known::new(new.mac));
             known.seed(new);
+            self.news.add(new.key);
             actions.extend(publish(new.key, known, now));
         }
-        (self.seeds, self.version) = (seeds, self.version + 1);
+        self.seeds = seeds;
         actions
     }
 
     /// Adds or, with `None`, removes a controller's binding of an address to a MAC. The binding counts as a seed,
     /// unless the site has one.
-    pub fn bind(&mut self, now: Duration, key: Key, mac: Option<MacAddr>) -> Option<Action> {
+    pub fn bind(&mut self, now: Duration, key: Key, binding: Option<Binding>) -> Option<Action> {
         let is_seeded = self.entries.get(&key).map(|known| known.is_seeded);
         if self.seeds.contains(key) {
             return None;
         }
-        self.version += 1;
-        let Some(mac) = mac else {
+        self.news.add(key);
+        let Some(Binding::Assigned(mac) | Binding::Learned(mac)) = binding else {
             let mut known = is_seeded?.then(|| self.entries.remove(&key))??;
             // The controller also withdraws a binding when its owner has moved to this host.
             if known.unseed() {
@@ -218,6 +258,7 @@ impl Cache {
         let heard =
             known.last_owner().filter(|owner| owner.mac == mac).map(|owner| owner.is_router);
         known.seed(&Seeded { key, mac, is_router: heard.or(key.ip.is_ipv4().then_some(false)) });
+        known.yields = matches!(binding, Some(Binding::Learned(_)));
         publish(key, known, now)
     }
 
@@ -246,21 +287,6 @@ impl Cache {
         doubted.filter_map(unconfirm).collect()
     }
 
-    /// Yields the addresses whose owners are due for a [refresh], and counts each as asked. Of the seeds, only the site's
-    /// IPv6 addresses are refreshed, for their flag R.
-    pub fn refreshes(
-        &mut self,
-        now: Duration,
-        ageing: impl Fn(Fid) -> Option<Duration>,
-    ) -> impl Iterator<Item = (Key, MacAddr)> {
-        let seeds = &self.seeds;
-        self.entries.iter_mut().filter_map(move |(key, known)| {
-            let period = ageing(key.fid)? / Self::REFRESHES;
-            let is_refreshed = !known.is_seeded || (key.ip.is_ipv6() && seeds.contains(*key));
-            (is_refreshed && known.begin_refresh(now, period)).then_some((*key, known.mac))
-        })
-    }
-
     /// Records that the workers' table had no room for an [`Action::Answer`]. The next tick tries again.
     pub fn record_table_full(&mut self, key: Key) {
         if let Some(known) = self.entries.get_mut(&key) {
@@ -273,15 +299,21 @@ impl Cache {
         self.entries.iter().map(move |(key, known)| known.entry(*key, now))
     }
 
-    /// The last owner of each address, whether or not it is confirmed. An IPv6 address is left out while its flag R is
-    /// unknown: an answer with a wrong flag deletes the asker's default route (RFC 4861 section 7.2.5).
-    pub fn owners(&self) -> impl Iterator<Item = (Key, Owner)> {
-        self.entries.iter().filter_map(|(key, known)| Some((*key, known.last_owner()?)))
+    /// Starts to collect [news](Self::take_news), beginning with every entry.
+    pub fn subscribe(&mut self) {
+        self.news = News(Some(self.entries.keys().copied().collect()));
     }
 
-    /// A number that is the same for as long as [`Self::owners`] is.
-    pub const fn version(&self) -> u64 {
-        self.version
+    /// Stops collecting news.
+    pub fn unsubscribe(&mut self) {
+        self.news = News(None);
+    }
+
+    /// Takes up to `limit` addresses that have been heard of or have changed. `None` stands for one that is gone.
+    pub fn take_news(&mut self, limit: usize) -> Vec<(Key, Option<Sighting>)> {
+        let keys = std::iter::from_fn(|| self.news.0.as_mut()?.pop_first()).take(limit);
+        let sighting = |key| Some(self.entries.get(&key)?.sighting(self.seeds.contains(key)));
+        keys.map(|key| (key, sighting(key))).collect()
     }
 
     /// Removes learned entries.
@@ -291,7 +323,7 @@ impl Cache {
             let stays = known.is_seeded || !is_gone(*key, known);
             if !stays {
                 uncount(&mut self.learned, key.fid);
-                self.version += 1;
+                self.news.add(*key);
                 actions.extend(known.published.map(|_| Action::Flood(*key)));
             }
             stays

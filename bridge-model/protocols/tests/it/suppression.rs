@@ -1,20 +1,26 @@
 //! Tests of the addresses for which a bridge with `neighborSuppression` replies (rules S5 to S8).
 
+mod standby;
+mod watch;
+
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
 use bridge_model::compile::{HostView, InterfaceView, Numbering, compile};
 use bridge_model::suppression::Handling;
-use bridge_model::types::{Fid, MacAddr, Tpid, VlanTag};
+use bridge_model::types::{BridgePortId, BridgePortRef, Fid, MacAddr, Tpid, VlanTag};
 use proptest::prelude::*;
 use proptest::sample::select;
-use protocols::suppression::{Action, Cache, Domains, Entry, Key, Owner, Seeds, State};
+use protocols::suppression::{
+    Action, Binding, Cache, Domains, Entry, Key, Owner, Seeds, State, refresh,
+};
 use wire::neighbor::{Arp, Discovery, icmpv6_checksum, multicast_mac, solicited_node};
 use wire::{ethernet, ip};
 
 const WEB: Fid = Fid(3);
 const DB: Fid = Fid(4);
+const TRUNK: BridgePortId = BridgePortId(1);
 const AGEING: Duration = Duration::from_secs(300);
 const INSTANT: Duration = Duration::from_nanos(1);
 const V4: &str = "10.0.0.1";
@@ -102,7 +108,7 @@ impl Host {
     }
 
     fn take(&mut self, fid: Fid, handling: Handling, frame: &[u8]) {
-        let actions = self.cache.frame(self.now, fid, handling, frame);
+        let actions = self.cache.frame(self.now, BridgePortRef::new(fid, TRUNK), handling, frame);
         self.act(actions);
     }
 
@@ -357,7 +363,8 @@ fn per_bridge_limit_stops_one_bridge_from_filling_the_cache() {
         let mut frame = reply(1);
         let mut is_learned = |number: &u32| {
             frame[28..32].copy_from_slice(&Ipv4Addr::from_bits(0x0a01_0000 | number).octets());
-            !cache.frame(Duration::ZERO, Fid(fid), Handling::Bridged, &frame).is_empty()
+            let via = BridgePortRef::new(Fid(fid), TRUNK);
+            !cache.frame(Duration::ZERO, via, Handling::Bridged, &frame).is_empty()
         };
         (0..9000).filter(|number| is_learned(number)).count()
     }
@@ -446,102 +453,61 @@ staticMacs:
     }
 }
 
-impl Host {
-    fn refreshes(&mut self) -> Vec<(Key, MacAddr)> {
-        self.cache.refreshes(self.now, |_| Some(AGEING)).collect()
-    }
-}
-
-#[test]
-fn s9_owner_is_asked_at_once_and_three_more_times_before_its_address_ages() {
-    let mut host = Host::with_frames(&[reply(1)]);
-    let mut asked = Vec::new();
-    while host.cache.owners().next().is_some() {
-        asked.extend(host.refreshes().iter().map(|_| host.now.as_secs()));
-        host.wait(Duration::from_secs(1));
-    }
-    assert_eq!(asked, [0, 75, 150, 225]);
-}
-
-#[test]
-fn s9_end_host_that_probes_for_its_address_is_not_asked() {
-    let mut host = Host::with_frames(&[reply(1), arp(Arp::REQUEST, mac(1), "0.0.0.0", V4)]);
-    host.wait(Cache::PROBING.checked_sub(INSTANT).unwrap());
-    assert_eq!(host.refreshes(), []);
-    host.wait(INSTANT);
-    assert_eq!(host.refreshes().len(), 1);
-}
-
 #[test]
 fn doubted_address_is_kept_but_not_answered() {
     let mut host = Host::with_frames(&[reply(1)]);
     let actions = host.cache.doubt(host.now, |key| key.fid == WEB);
     host.act(actions);
-    assert_eq!((host.answer(V4), host.cache.owners().count()), (None, 1));
+    assert_eq!((host.answer(V4), host.entry(V4).unwrap().mac), (None, mac(1)));
+}
+
+impl Host {
+    fn bind(&mut self, address: &str, binding: Option<Binding>) {
+        let key = Key { fid: WEB, ip: address.parse().unwrap() };
+        let action = self.cache.bind(self.now, key, binding);
+        self.act(action.into_iter().collect());
+    }
 }
 
 #[test]
 fn address_that_was_heard_outlasts_its_binding() {
-    let (mut host, key) = (Host::default(), Key { fid: WEB, ip: V4.parse().unwrap() });
-    host.bind(V4, Some(mac(1)));
+    let mut host = Host::default();
+    host.bind(V4, Some(Binding::Learned(mac(1))));
     host.receive(&reply(1));
     host.bind(V4, None);
-    assert_eq!((host.answer(V4), host.refreshes()), (None, vec![(key, mac(1))]));
-}
-
-impl Host {
-    fn bind(&mut self, address: &str, mac: Option<MacAddr>) {
-        let action = self.cache.bind(self.now, Key { fid: WEB, ip: address.parse().unwrap() }, mac);
-        self.act(action.into_iter().collect());
-    }
-
-    /// Returns the last byte of the MAC that EVPN advertises for [`V6`], and flag R.
-    fn advertised(&self) -> Option<(u8, bool)> {
-        let (_, owner) = self.cache.owners().find(|(key, _)| key.ip.to_string() == V6)?;
-        Some((owner.mac.octets()[5], owner.is_router))
-    }
+    assert_eq!((host.answer(V4), host.entry(V4).unwrap().mac), (None, mac(1)));
 }
 
 #[test]
-fn s9_ipv6_address_is_advertised_with_its_latest_flag_r_and_not_without_one() {
-    let mut host = Host::default();
-    for (frame, expected) in [
-        (solicitation(1, V6, "fe80::9"), None),
-        (advertisement(1, HOST), Some((1, false))),
-        (router_advertisement(1, 255), Some((1, true))),
-        (solicitation(1, V6, "fe80::9"), Some((1, true))),
-        (advertisement_with(1, 0, None), Some((1, false))),
-        (solicitation(2, V6, "fe80::9"), None),
-        (advertisement(2, ROUTER), Some((2, true))),
-    ] {
-        let before = (host.advertised(), host.cache.version());
-        host.receive(&frame);
-        assert_eq!(host.advertised(), expected);
-        assert_eq!(host.cache.version() != before.1, expected != before.0);
+fn s8_claim_replaces_a_route_but_not_an_assigned_address() {
+    for (address, claim) in [(V4, reply(2)), (V6, advertisement(2, HOST))] {
+        for (binding, owner) in [(Binding::Learned(mac(1)), 2), (Binding::Assigned(mac(1)), 1)] {
+            let mut host = Host::with_frames(&[advertisement(1, HOST)]);
+            host.bind(address, Some(binding));
+            assert_eq!(host.answer(address), Some((1, false)));
+            host.receive(&claim);
+            assert_eq!(host.answer(address), Some((owner, false)));
+            host.bind(address, None);
+            assert_eq!(host.answer(address), (owner == 2).then_some((2, false)));
+        }
     }
-}
-
-#[test]
-fn s9_owner_of_an_ipv6_seed_is_asked_for_its_flag_r() {
-    let mut host = Host::default();
-    host.seed(&[(1, "addresses: [10.0.0.1, 'fe80::1']")]);
-    host.bind("fe80::2", Some(mac(2)));
-    let key = Key { fid: WEB, ip: V6.parse().unwrap() };
-    assert_eq!((host.advertised(), host.refreshes()), (None, vec![(key, mac(1))]));
-    host.receive(&advertisement(1, ROUTER));
-    assert_eq!(host.advertised(), Some((1, true)));
 }
 
 #[test]
 fn binding_has_the_flag_r_that_its_own_mac_has_sent() {
     let mut host = Host::with_frames(&[advertisement(1, ROUTER)]);
-    host.bind(V6, Some(mac(1)));
+    host.bind(V6, Some(Binding::Learned(mac(1))));
     assert_eq!(host.answer(V6), Some((1, true)));
-    host.bind(V6, Some(mac(2)));
+    host.bind(V6, Some(Binding::Learned(mac(2))));
     assert_eq!(host.answer(V6), None);
     host.receive(&advertisement(2, ROUTER));
     assert_eq!(host.answer(V6), Some((2, true)));
-    // After a takeover, this host advertises the address itself.
-    host.bind(V6, None);
-    assert_eq!(host.advertised(), Some((2, true)));
+}
+
+#[test]
+fn s9_requests_and_greetings_of_gateways_teach_nothing() {
+    let ask = |address: &str| refresh::request(address.parse().unwrap(), mac(1));
+    let host = Host::with_frames(&[reply(1), ask(V4), ask(V6), refresh::greeting()]);
+    assert_eq!((host.answer(V4), host.cache.entries(host.now).len()), (Some((1, false)), 1));
+    assert!(refresh::is_greeting(&refresh::greeting()) && !refresh::is_greeting(&reply(1)));
 }

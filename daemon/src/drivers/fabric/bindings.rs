@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bridge_model::types::{Fid, MacAddr};
 use fabric::Bindings;
-use protocols::suppression::Key;
+use protocols::suppression::{Binding, Key};
 
 use crate::state::Shared;
 use crate::state::suppression::Request;
@@ -15,15 +15,17 @@ const BATCH: usize = 256;
 #[derive(Debug, Default)]
 pub(super) struct BindingSync {
     current: BTreeMap<Fid, Bindings>,
-    waiting: BTreeMap<Key, Option<MacAddr>>,
+    waiting: BTreeMap<Key, Option<Binding>>,
 }
 
 impl BindingSync {
-    pub(super) fn set(&mut self, fid: Fid, wanted: Bindings) {
+    /// Replaces the bindings of a domain. `kind` says how the controller came by them.
+    pub(super) fn set(&mut self, fid: Fid, wanted: Bindings, kind: fn(MacAddr) -> Binding) {
         let current = self.current.remove(&fid).unwrap_or_default();
         let differing =
             current.keys().chain(wanted.keys()).filter(|ip| current.get(ip) != wanted.get(ip));
-        self.waiting.extend(differing.map(|&ip| (Key { fid, ip }, wanted.get(&ip).copied())));
+        self.waiting
+            .extend(differing.map(|&ip| (Key { fid, ip }, wanted.get(&ip).copied().map(kind))));
         if !wanted.is_empty() {
             self.current.insert(fid, wanted);
         }

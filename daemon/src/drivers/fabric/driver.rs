@@ -13,6 +13,7 @@ use bridge_model::types::{Fid, Name, Vni};
 use fabric::{Bindings, Fabric, Health, Zone};
 use parking_lot::MutexGuard;
 use pmd_config::node;
+use protocols::suppression::Binding;
 
 use super::adapter::{self, Adapter};
 use super::addresses::AddressSync;
@@ -21,6 +22,7 @@ use super::ports::Ports;
 use super::table::{Scan, Table};
 use crate::state::conditions::{Condition, Reason};
 use crate::state::fabric::Summary;
+use crate::state::suppression::Request;
 use crate::state::{Shared, SiteView};
 
 /// Sleep between iterations while MACs are pending. `PERIOD` is the normal sleep, and `IDLE` applies without a
@@ -125,6 +127,7 @@ impl Driver {
         let journal = if zone.is_some() { JOURNAL } else { 0 };
         let former = self.shared.fabric.hub.with(|fabric| fabric.zone().source);
         if self.shared.fabric.hub.configure(zone) {
+            self.run.addresses.stop(&self.shared);
             let fids = std::mem::take(&mut self.run).ports.vnis.into_keys().collect();
             self.forget(&fids);
             self.offer(Arc::default());
@@ -142,7 +145,7 @@ impl Driver {
             self.shared.learning.lock().learner.withdraw_all(|fid| fids.contains(&fid));
         }
         for fid in fids {
-            self.bound.set(*fid, Bindings::new());
+            self.bound.set(*fid, Bindings::new(), Binding::Assigned);
         }
     }
 
@@ -162,10 +165,11 @@ impl Driver {
                 self.run.is_scan_due |= before != after;
             }
         }
-        let has_new_guards =
-            old.bridges.values().zip(new.bridges.values()).any(|(a, b)| a.guards != b.guards);
-        if old.vnis != new.vnis || has_new_guards {
-            self.run.addresses = AddressSync::default();
+        if site.topology.advertises_addresses(&site.view.host) {
+            self.run.addresses.follow_ports(&self.shared, &old, new, fabric);
+        } else {
+            self.run.addresses.stop(&self.shared);
+            fabric.remove_addresses(|_| true);
         }
         let renumbered = old.vnis.iter().filter(|(fid, vni)| new.vnis.get(fid) != Some(vni));
         self.forget(&renumbered.map(|(fid, _)| *fid).collect());
@@ -201,32 +205,37 @@ impl Driver {
                     .any(|(host, ..)| *host == site.view.host);
             fabric.set_ready(self.run.ports.can_deliver && !is_leaving);
         }
-        self.run.addresses.follow(&self.shared, &self.run.ports, fabric);
         if self.run.review.is_due(now, REVIEW) {
-            if fabric.zone().source == ControlPlane::Evpn {
-                self.run.addresses.ask(&self.shared);
-            }
             self.review(site, fabric);
             self.report(now, fabric);
         }
     }
 
-    /// Syncs one batch of MACs. Returns true if more are pending.
+    /// Syncs one batch of MACs and one of addresses. Returns true if more MACs are pending.
     fn follow_macs(&mut self, site: &SiteView, fabric: &mut Fabric) -> bool {
         let (mut learning, run) = (self.shared.learning.lock(), &mut self.run);
         // Skip this iteration if the learner already has a newer image than the published site, which happens briefly.
         if learning.learner.epoch() != Some(site.epoch) {
             return false;
         }
-        let mut table = Table { learner: &mut learning.learner, ports: &run.ports };
-        let has_lost_changes = !table.pass_changes(fabric);
+        let mut table =
+            Table { learner: &mut learning.learner, ports: &run.ports, departed: Vec::new() };
+        let has_lost_changes = !table.pass_changes(fabric, &mut run.addresses);
         let scan = run.scan.or_else(|| std::mem::take(&mut run.is_scan_due).then(Scan::default));
         run.scan = scan.and_then(|scan| table.scan(scan, fabric));
         let has_more = fabric.reconcile(self.shared.now(), &mut table, BATCH);
+        let steps = run.addresses.decide(self.shared.now(), &table);
+        let departed = table.departed;
         MutexGuard::unlock_fair(learning);
+        // A hypervisor that suppresses ARP keeps the guest's own announcement from the switch.
+        if !departed.is_empty() && fabric.zone().source == ControlPlane::Evpn {
+            self.shared.suppression.put(Request::Announce(departed));
+        }
+        run.addresses.act(steps, &self.shared, &run.ports, fabric);
         if has_lost_changes {
             run.is_scan_due = true;
             run.ports.bridges.keys().for_each(|vni| fabric.touch_vni(*vni));
+            run.addresses.touch_all(&run.ports);
         }
         has_more || run.scan.is_some()
     }
@@ -237,12 +246,14 @@ impl Driver {
         if std::mem::replace(&mut self.run.was_up, is_up) != is_up {
             changed.extend(self.run.ports.bridges.keys());
         }
+        let is_evpn = fabric.zone().source == ControlPlane::Evpn;
+        let kind = if is_evpn { Binding::Learned } else { Binding::Assigned };
         for vni in &changed {
             self.run.multihomed.remove(vni);
             let Some(bridge) = self.run.ports.bridges.get(vni) else { continue };
             self.run.multihomed.insert(*vni, fabric.multihomed(*vni));
             let wanted = if bridge.suppresses { fabric.bindings(*vni) } else { Bindings::new() };
-            self.bound.set(bridge.fid, wanted);
+            self.bound.set(bridge.fid, wanted, kind);
         }
         if !changed.is_empty() {
             self.mark_multihomed(site);

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::time::Duration;
 
 use bridge_model::compile::BridgePortRoute;
 use bridge_model::topology::SourceGuard;
@@ -13,6 +14,7 @@ use crate::state::SiteView;
 pub(super) struct Bridge {
     pub(super) fid: Fid,
     pub(super) suppresses: bool,
+    pub(super) ageing: Duration,
     /// Bridge ports of the external VTEPs that have a route.
     pub(super) vteps: BTreeMap<IpAddr, BridgePortId>,
     /// The ports of all external VTEPs.
@@ -32,6 +34,8 @@ pub(super) struct Ports {
     pub(super) vnis: BTreeMap<Fid, Vni>,
     /// Whether this host can deliver frames from external VTEPs: it has a local port, or a tunnel to a sibling gateway.
     pub(super) can_deliver: bool,
+    /// Whether this host has a trunk.
+    pub(super) is_gateway: bool,
 }
 
 impl Ports {
@@ -41,7 +45,8 @@ impl Ports {
         let underlay = &site.tables.underlay;
         let has_sibling = underlay.peers.iter().any(|peer| peer.is_sibling);
         let trunk_hosts = failover::trunk_hosts(&site.topology);
-        let mut ports = Self::default();
+        let mut ports =
+            Self { is_gateway: trunk_hosts.contains(&site.view.host), ..Self::default() };
         for (vni, entry) in &underlay.vnis {
             let fid = entry.fid;
             let Some(table) = site.tables.fids.get(fid.index()) else { continue };
@@ -74,11 +79,11 @@ impl Ports {
                 local.extend(is_local.then_some(id));
             }
             ports.vnis.insert(fid, *vni);
-            let (suppresses, guards) =
-                (table.suppress, table.source_guards.iter().cloned().collect());
+            let (suppresses, ageing) = (table.suppress, table.ageing);
+            let guards = table.source_guards.iter().cloned().collect();
             ports.bridges.insert(
                 *vni,
-                Bridge { fid, suppresses, vteps, external, local, own, gateways, guards },
+                Bridge { fid, suppresses, ageing, vteps, external, local, own, gateways, guards },
             );
         }
         ports

@@ -1,12 +1,15 @@
-//! Presents the MAC table to the fabric state, keyed by VNI and VTEP.
+//! Presents the MAC table to the fabric state, keyed by VNI and VTEP, and to the watch over addresses.
 
 use std::net::IpAddr;
+use std::time::Duration;
 
-use bridge_model::types::{IndividualMac, MacAddr, Vni};
+use bridge_model::types::{BridgePortId, BridgePortRef, Fid, IndividualMac, MacAddr, Vni};
 use fabric::{Fabric, MacKey, MacLocation, MacTable};
 use fwd::mac::EntryView;
 use fwd::{AnnounceResult as Outcome, Learner};
+use protocols::suppression::watch::{Place, Whereabouts};
 
+use super::addresses::AddressSync;
 use super::ports::Ports;
 
 /// Number of MAC table buckets scanned each time the learner's lock is taken.
@@ -18,6 +21,8 @@ const WALKS: u32 = 3;
 pub(super) struct Table<'a> {
     pub(super) learner: &'a mut Learner,
     pub(super) ports: &'a Ports,
+    /// The MACs that the controller has moved away from this host's ports, each with the port of its VTEP.
+    pub(super) departed: Vec<(BridgePortRef, MacAddr)>,
 }
 
 /// A search of the whole table for local MACs.
@@ -29,12 +34,17 @@ pub(super) struct Scan {
 }
 
 impl Table<'_> {
-    /// Reports changed entries to `fabric`. Returns false if the change journal overflowed.
-    pub(super) fn pass_changes(&mut self, fabric: &mut Fabric) -> bool {
+    /// Reports changed entries to `fabric` and `addresses`. Returns false if the change journal overflowed.
+    pub(super) fn pass_changes(
+        &mut self,
+        fabric: &mut Fabric,
+        addresses: &mut AddressSync,
+    ) -> bool {
         let changes = self.learner.drain_touched();
         for change in changes.list {
             if let Some(vni) = self.ports.vnis.get(&change.fid) {
                 fabric.touch((*vni, MacAddr::from_u64(change.mac)));
+                addresses.touch(change.fid, MacAddr::from_u64(change.mac));
             }
         }
         !changes.overflowed
@@ -80,19 +90,45 @@ impl MacTable for Table<'_> {
     }
 
     fn place(&mut self, (vni, mac): MacKey, vtep: IpAddr) -> bool {
-        let outcome = self.ports.bridges.get(&vni).and_then(|bridge| {
-            Some(self.learner.set_remote_mac(
-                bridge.fid,
-                mac.try_into().ok()?,
-                *bridge.vteps.get(&vtep)?,
-            ))
-        });
-        matches!(outcome, Some(Outcome::Done | Outcome::Static))
+        let Some(bridge) = self.ports.bridges.get(&vni) else { return false };
+        let (Ok(station), Some(&to)) = (mac.try_into(), bridge.vteps.get(&vtep)) else {
+            return false;
+        };
+        let was_own = self.port_of(bridge.fid, mac).is_some_and(|id| bridge.own.contains(&id));
+        let outcome = self.learner.set_remote_mac(bridge.fid, station, to);
+        if was_own && matches!(outcome, Outcome::Done) {
+            self.departed.push((BridgePortRef::new(bridge.fid, to), mac));
+        }
+        matches!(outcome, Outcome::Done | Outcome::Static)
     }
 
     fn withdraw(&mut self, (vni, mac): MacKey) {
         if let Some(bridge) = self.ports.bridges.get(&vni) {
             self.learner.withdraw(bridge.fid, mac.to_u64());
         }
+    }
+}
+
+impl Whereabouts for Table<'_> {
+    fn port_of(&self, fid: Fid, mac: MacAddr) -> Option<BridgePortId> {
+        Some(self.learner.get(fid, mac.try_into().ok()?)?.bridge_port)
+    }
+
+    fn place_of(&self, port: BridgePortRef, ip: IpAddr) -> Place {
+        let Some(bridge) = self.ports.of_fid(port.fid) else { return Place::Refused };
+        // The address may have been learned before the guard was set.
+        if bridge.guards.get(&port.id).is_some_and(|guard| !guard.allows(ip)) {
+            Place::Refused
+        } else if bridge.own.contains(&port.id) {
+            Place::Own
+        } else if bridge.local.contains(&port.id) {
+            Place::Sibling
+        } else {
+            Place::Elsewhere
+        }
+    }
+
+    fn ageing(&self, fid: Fid) -> Option<Duration> {
+        Some(self.ports.of_fid(fid)?.ageing)
     }
 }

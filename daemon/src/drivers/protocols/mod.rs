@@ -44,7 +44,7 @@ use fwd::counters::{CounterSlots, Owner, PortSlot};
 use fwd::{LiveState, ProtocolFrame};
 use fwd_worker::{Links, Originator};
 use protocols::lacp::{Hold, WhyNot};
-use protocols::suppression::{Domains, Seeds};
+use protocols::suppression::{Domains, Seeds, StandbyVlans};
 use rtrb::{Consumer, Producer, RingBuffer};
 use wire::bfd::{Diagnostic, Trailer};
 
@@ -68,6 +68,8 @@ pub struct Facts {
     pub snooping: SharedMap<Fid, ()>,
     /// The addresses that the site gives to static MACs in those domains.
     pub seeds: Seeds,
+    /// The VLANs of those domains for which this host is the backup.
+    pub standby: StandbyVlans,
     /// The LAGs, each with its counter slot.
     pub lags: Vec<(LagTable, PortSlot)>,
     /// VLANs in switchover, each with the counter slot for frames sent to the physical network.
@@ -111,6 +113,7 @@ impl Facts {
             suppress: SharedMap::new(),
             snooping: SharedMap::new(),
             seeds: Seeds::default(),
+            standby: StandbyVlans::default(),
             withdrawn,
         }
     }
@@ -122,6 +125,7 @@ impl Facts {
             suppress: domains.ageing.clone(),
             snooping: domains.snooping.clone(),
             seeds: domains.seeds.clone(),
+            standby: domains.standby.clone(),
             ..self
         }
     }

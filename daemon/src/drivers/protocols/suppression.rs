@@ -1,27 +1,33 @@
 //! Connects the cache of ARP and ND suppression to the workers' table and to the API.
 
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::suppression::Handling;
-use bridge_model::types::{Fid, SharedMap};
+use bridge_model::types::{BridgePortRef, Fid, InterfaceId, SharedMap};
 use cluster::inbox::Inbox;
 use fwd::{LiveState, ProtocolFrame};
-use protocols::suppression::{Action, Cache};
+use protocols::suppression::{Action, Cache, refresh};
 
-use super::Facts;
 use super::transmitter::Transmitter;
+use super::{Content, Facts};
 use crate::state::suppression::{Addresses, Request};
 
-/// Maximum refreshes, and replies to them, for one request. The fabric thread sends four requests a second, so the
-/// replies stay within the workers' limit for copies of ARP and ND.
-const REFRESH_BATCH: usize = 128;
+/// Maximum sightings in one exchange with the fabric thread.
+const NEWS_BATCH: usize = 512;
+/// Maximum replies to refreshes that wait for the fabric thread.
+const MAX_REPLIES: usize = 4096;
+/// Maximum frames of the fabric thread that are sent in one iteration, so that their replies fit the workers' rings.
+const SEND_BATCH: usize = 32;
 
 pub(super) struct Suppression {
     cache: Cache,
     /// The domains that answer no request.
     snooping: SharedMap<Fid, ()>,
     replies: Vec<(Fid, Vec<u8>)>,
+    greeted: BTreeSet<Fid>,
+    outgoing: VecDeque<(BridgePortRef, Vec<u8>)>,
     live: Arc<LiveState>,
     requests: Arc<Inbox<Request>>,
 }
@@ -32,13 +38,15 @@ impl Suppression {
             cache: Cache::default(),
             snooping: SharedMap::new(),
             replies: Vec::new(),
+            greeted: BTreeSet::new(),
+            outgoing: VecDeque::new(),
             live,
             requests,
         }
     }
 
     /// Loads the static IP-to-MAC bindings of a new site. Entries of domains whose MACs were flushed must be confirmed
-    /// again, but stay: after a takeover, EVPN advertises them.
+    /// again, but stay: after a takeover, their owners are asked for EVPN.
     pub(super) fn configure(&mut self, now: Duration, facts: &mut Facts) {
         let mut withdrawn = std::mem::take(&mut facts.withdrawn);
         withdrawn.extend(self.snooping.diff(&facts.snooping).into_iter().map(|(fid, ..)| *fid));
@@ -59,11 +67,34 @@ impl Suppression {
         frame: &ProtocolFrame,
     ) -> Option<Vec<u8>> {
         let fid = frame.bridge_port.fid;
-        if handling == Handling::Refreshed && self.replies.len() < 2 * REFRESH_BATCH {
-            self.replies.push((fid, frame.bytes.to_vec()));
+        match (handling, refresh::is_greeting(&frame.bytes)) {
+            (Handling::Relayed, true) => _ = self.greeted.insert(fid),
+            (Handling::Refreshed, false) if self.replies.len() < MAX_REPLIES => {
+                self.replies.push((fid, frame.bytes.to_vec()));
+            }
+            _ => {}
         }
-        let actions = self.cache.frame(now, fid, handling, &frame.bytes);
+        let actions = self.cache.frame(now, frame.bridge_port, handling, &frame.bytes);
         self.act(actions)
+    }
+
+    /// Learns from an ARP or ND frame that a standby trunk has dropped.
+    pub(super) fn overhear(
+        &mut self,
+        now: Duration,
+        facts: &Facts,
+        interface: InterfaceId,
+        frame: &[u8],
+    ) {
+        if let Some((via, untagged)) = facts.standby.classify(interface, frame) {
+            let actions = self.cache.frame(now, via, Handling::Bridged, &untagged);
+            self.act(actions);
+        }
+    }
+
+    /// Whether frames wait to be sent.
+    pub(super) fn is_sending(&self) -> bool {
+        !self.outgoing.is_empty()
     }
 
     /// Ages the cache. Call once a second.
@@ -73,8 +104,8 @@ impl Suppression {
         self.act(actions);
     }
 
-    /// Serves API requests. A reply to a caller that has gone is discarded.
-    pub(super) fn serve(&mut self, now: Duration, facts: &Facts, transmitter: &mut Transmitter) {
+    /// Serves the API and the fabric thread. A reply to a caller that has gone is discarded.
+    pub(super) fn serve(&mut self, now: Duration, transmitter: &mut Transmitter) {
         for request in self.requests.take() {
             match request {
                 Request::List(selection, reply) => {
@@ -82,22 +113,27 @@ impl Suppression {
                     let entries = entries.filter(|it| !self.snooping.contains_key(&it.key.fid));
                     let _ = reply.send(entries.filter(|it| selection.contains(it.key)).collect());
                 }
-                Request::Addresses(known, reply) => {
-                    let version = self.cache.version();
-                    let owners =
-                        (known != Some(version)).then(|| (version, self.cache.owners().collect()));
-                    let due = self.cache.refreshes(now, |fid| facts.suppress.get(&fid).copied());
-                    let due = due.take(REFRESH_BATCH).collect();
-                    let replies = std::mem::take(&mut self.replies);
-                    let _ = reply.send(Addresses { owners, due, replies });
+                Request::Subscribe => {
+                    self.cache.subscribe();
+                    self.replies.clear();
                 }
-                Request::Send(frames) => {
-                    for (to, frame) in frames {
-                        transmitter.inject_unlearned(to, &frame);
+                Request::Unsubscribe => self.cache.unsubscribe(),
+                Request::Exchange(frames, reply) => {
+                    let _ = reply.send(Addresses {
+                        sightings: self.cache.take_news(NEWS_BATCH),
+                        greeted: std::mem::take(&mut self.greeted),
+                        is_congested: self.outgoing.len() > NEWS_BATCH,
+                        replies: std::mem::take(&mut self.replies),
+                    });
+                    self.outgoing.extend(frames);
+                }
+                Request::Announce(macs) => {
+                    for (BridgePortRef { fid, id }, mac) in macs {
+                        transmitter.announcements.push_back((fid, id, Content::RarpFrom(mac)));
                     }
                 }
                 Request::Bind(bindings) => {
-                    let bind = |(key, mac)| self.cache.bind(now, key, mac);
+                    let bind = |(key, binding)| self.cache.bind(now, key, binding);
                     let actions = bindings.into_iter().filter_map(bind).collect();
                     self.act(actions);
                 }
@@ -109,6 +145,9 @@ impl Suppression {
                 }
             }
         }
+        let batch = self.outgoing.iter().take(SEND_BATCH);
+        let sent = batch.take_while(|(to, frame)| transmitter.inject_unlearned(*to, frame)).count();
+        self.outgoing.drain(..sent);
     }
 
     fn act(&mut self, actions: Vec<Action>) -> Option<Vec<u8>> {

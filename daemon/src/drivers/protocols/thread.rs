@@ -134,7 +134,7 @@ impl Thread {
             self.send_pings();
             self.transmitter.send_rarps();
             self.transmitter.announce(self.clock.now());
-            self.suppression.serve(self.clock.now(), &self.facts, &mut self.transmitter);
+            self.suppression.serve(self.clock.now(), &mut self.transmitter);
             self.follow_time();
             self.sleep(load);
         }
@@ -311,6 +311,9 @@ impl Thread {
                 }
             }
             ProtocolEvent::Switchover(sight) => self.handle_switchover_frame(now, sight, frame),
+            ProtocolEvent::Overheard { interface } => {
+                self.suppression.overhear(now, &self.facts, interface, &frame.bytes);
+            }
             ProtocolEvent::Neighbor(handling, mark) => {
                 if let Some(request) = self.suppression.frame(now, handling, frame) {
                     let originator = self.transmitter.originators.get_mut(worker);
@@ -374,6 +377,7 @@ impl Thread {
             || !self.facts.suppress.is_empty();
         let is_urgent = !self.relay.is_empty()
             || self.transmitter.is_announcing()
+            || self.suppression.is_sending()
             || self.underlay.pings.is_waiting();
         if is_urgent {
             Duty::Urgent

@@ -16,8 +16,9 @@ use super::{Announcement, Content};
 
 /// The mark of a frame whose source other hosts do not learn.
 const UNLEARNED: Mark = Mark::REDIRECTED.flooded();
-/// RARP frames join a worker's ring only while it holds fewer frames, so that BFD and heartbeats wait little.
-const RARP_DEPTH: usize = 64;
+/// RARP frames and refreshes join a worker's ring only while it holds fewer frames, so that BFD and heartbeats wait
+/// little.
+const BULK_DEPTH: usize = 64;
 
 pub(super) struct Transmitter {
     /// Transmit handle of each worker.
@@ -63,12 +64,14 @@ impl Transmitter {
         sent
     }
 
-    /// Sends a frame to one bridge port. Another host does not learn its source.
-    pub(super) fn inject_unlearned(&mut self, to: BridgePortRef, frame: &[u8]) {
-        let originator = self.originators.first_mut();
-        let sent =
-            originator.is_some_and(|it| it.inject_marked(to.fid, to.id, UNLEARNED, frame).is_ok());
-        self.count_sent(sent);
+    /// Sends a frame to one bridge port. Another host does not learn its source. Returns false if the frame has to
+    /// wait, because the workers are behind.
+    pub(super) fn inject_unlearned(&mut self, to: BridgePortRef, frame: &[u8]) -> bool {
+        let worker = self.originators.iter_mut().find(|one| one.waiting() < BULK_DEPTH);
+        let Some(worker) = worker else { return false };
+        let sent = worker.inject_marked(to.fid, to.id, UNLEARNED, frame);
+        self.count_sent(sent.is_ok());
+        true
     }
 
     pub(super) fn is_announcing(&self) -> bool {
@@ -79,7 +82,7 @@ impl Transmitter {
     pub(super) fn send_rarps(&mut self) {
         while self.rarps.as_ref().is_some_and(|ring| !ring.is_empty())
             && let Some(worker) = self.originators.iter_mut().min_by_key(|one| one.waiting())
-            && worker.waiting() < RARP_DEPTH
+            && worker.waiting() < BULK_DEPTH
             && let Some(Ok(Rarp { fid, mac, to, is_tentative })) =
                 self.rarps.as_mut().map(Consumer::pop)
         {

@@ -14,7 +14,7 @@ use crate::kernel::{Device, Request, Role};
 
 const BATCH: usize = 4096;
 
-/// The addresses that the host has learned, of local and of remote MACs.
+/// The addresses that the host wants advertised. Each waits until its MAC is local.
 #[derive(Debug, Default)]
 pub(super) struct State {
     owners: BTreeMap<(Vni, IpAddr), Owner>,

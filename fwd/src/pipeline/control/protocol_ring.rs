@@ -30,6 +30,9 @@ const ICMP_PER_SECOND: u64 = 1_000;
 const HOST_MESSAGES_PER_SECOND: u64 = 20_000;
 /// Copies of ARP and ND frames per second and interface, for bridges with `neighborSuppression`.
 const NEIGHBORS_PER_SECOND: u64 = 1_000;
+/// Replies to refreshes per second and interface: more than a host asks for. They have a limit of their own, because a
+/// route is withdrawn if they are lost.
+const REFRESHES_PER_SECOND: u64 = 20_000;
 /// Rate limit for LACP and marker frames, per second and LAG member. A partner sends few, and at this rate the ring can
 /// hold the frames of all members.
 const LACP_PER_SECOND: u64 = 50;
@@ -82,6 +85,8 @@ struct RateLimits {
     icmp: TokenBucket,
     host_messages: TokenBucket,
     neighbors: TokenBucket,
+    refreshes: TokenBucket,
+    overheard: TokenBucket,
     lacp: TokenBucket,
 }
 
@@ -110,6 +115,8 @@ impl ProtocolSender {
             icmp: limit(ICMP_PER_SECOND),
             host_messages: limit(HOST_MESSAGES_PER_SECOND),
             neighbors: limit(NEIGHBORS_PER_SECOND),
+            refreshes: limit(REFRESHES_PER_SECOND),
+            overheard: limit(NEIGHBORS_PER_SECOND),
             lacp: limit(LACP_PER_SECOND),
         };
         let by_interface = vec![limits; interfaces + 1].into();
@@ -177,8 +184,27 @@ impl ProtocolSender {
         now: u64,
     ) {
         let Some(limits) = super::limit_of(&mut self.by_interface, interface) else { return };
-        if self.ring.slots() > RESERVE && limits.neighbors.take(now) {
+        let limit = match handling {
+            Handling::Refreshed | Handling::Relayed => &mut limits.refreshes,
+            Handling::Bridged | Handling::Answered | Handling::Repeated => &mut limits.neighbors,
+        };
+        if self.ring.slots() > RESERVE && limit.take(now) {
             self.push(ProtocolEvent::Neighbor(handling, mark), UnderlayId(0), bridge_port, frame);
+        }
+    }
+
+    /// Sends a copy of an ARP or ND frame that a standby trunk has dropped.
+    pub(in crate::pipeline) fn send_overheard(
+        &mut self,
+        frame: &[u8],
+        interface: InterfaceId,
+        now: u64,
+    ) {
+        let Some(limits) = super::limit_of(&mut self.by_interface, interface) else { return };
+        if self.ring.slots() > RESERVE && limits.overheard.take(now) {
+            let (event, frame) =
+                (ProtocolEvent::Overheard { interface }, TaggedBytes { bytes: frame, pop: 0 });
+            self.push(event, UnderlayId(0), BridgePortRef::NONE, frame);
         }
     }
 

@@ -10,7 +10,7 @@ use bridge_model::compile::ISOLATED_GROUP;
 use bridge_model::suppression::Handling;
 use bridge_model::types::{BridgePortRef, MacAddr};
 use wire::checksum::Sum;
-use wire::ethernet::{ADDRESSES_LEN, HEADER_LEN, MIN_FRAME_LEN};
+use wire::ethernet::{ADDRESSES_LEN, HEADER_LEN, MIN_FRAME_LEN, TAG_LEN, has_tag_at};
 use wire::ip::{ETHER_TYPE_IPV6, IPV6_HEADER_LEN, PROTOCOL_ICMPV6, Packet, is_host_address};
 use wire::neighbor::{
     Arp, Discovery, ETHER_TYPE_ARP, NEIGHBOR_ADVERTISEMENT, NEIGHBOR_SOLICITATION,
@@ -86,7 +86,8 @@ pub(super) fn suppress<K: Kernel, F: Frame>(
         scratch.actions[index] = Action::drop(DropReason::Reserved);
     }
     let handling = match &known {
-        None if ends_here && !parsed.rx_meta.has_own_port() => Handling::Refreshed,
+        None if ends_here && parsed.rx_meta.has_own_port() => Handling::Relayed,
+        None if ends_here => Handling::Refreshed,
         None => Handling::Bridged,
         Some((_, NeighborMatch { ticket: None, .. })) => Handling::Repeated,
         Some(_) => Handling::Answered,
@@ -109,6 +110,45 @@ pub(super) fn suppress<K: Kernel, F: Frame>(
         scratch.actions[index] = Action::send(parsed.class.bridge_ports.index(bridge_port.id));
         // Clear the class, so that an oversized reply triggers no MTU notification.
         scratch.classes.set(index, ClassEntry::NONE.wide().0);
+    }
+}
+
+/// Copies those of the `dropped` frames that tell who has an address: ARP and ND on a standby trunk (rule S11), and
+/// replies to refreshes that exceeded a limit, whose owners would otherwise pass for dead (rule S10).
+#[inline(never)]
+pub(in crate::pipeline) fn copy_dropped_arp_nd<F: Frame>(
+    image: &Image,
+    frames: &[F],
+    scratch: &Scratch,
+    dropped: Lanes,
+    egress: &mut Egress<F>,
+    ingress: &Ingress,
+) {
+    let limits = [DropReason::StormUnknown, DropReason::RateLimitIngress].map(Action::drop);
+    for (index, frame) in dropped.indices().filter_map(|at| Some((at, frames.get(at)?))) {
+        let (action, bytes) = (scratch.actions[index], frame.bytes());
+        if action == Action::drop(DropReason::TrunkStandby) {
+            let tags = (0..2).take_while(|tag| has_tag_at(bytes, ADDRESSES_LEN + tag * TAG_LEN));
+            if is_arp_or_nd(bytes, tags.count() * TAG_LEN) {
+                egress.protocol.send_overheard(bytes, ingress.interface, ingress.now);
+            }
+        } else if limits.contains(&action) && bytes.starts_with(&REFRESH.octets()) {
+            let Parsed { class, rx_meta, .. } = scratch.get(index);
+            let is_local = !rx_meta.has_own_port();
+            if is_local
+                && image.fid(class.word.fid()).suppresses
+                && is_arp_or_nd(bytes, rx_meta.pop())
+            {
+                egress.protocol.send_neighbor_copy(
+                    Handling::Refreshed,
+                    class.mark,
+                    BridgePortRef::new(class.word.fid(), class.word.bridge_port()),
+                    TaggedBytes::of(frame, rx_meta.pop()),
+                    ingress.interface,
+                    ingress.now,
+                );
+            }
+        }
     }
 }
 

@@ -18,7 +18,7 @@ use crate::mac::{Hashed, Hit, Kernel, LearnEvent};
 use crate::pins::MoveRequest;
 
 pub(crate) use arp_nd::lookup_request;
-pub(super) use arp_nd::select_arp_nd;
+pub(super) use arp_nd::{copy_dropped_arp_nd, select_arp_nd};
 pub(super) use bulk::{load_age_clocks, lookup_burst, resolve_known};
 use learn_filter::LearnFilter;
 pub(super) use slow_path::SlowLookup;

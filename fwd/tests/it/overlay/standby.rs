@@ -7,10 +7,12 @@ use bridge_model::compile::{FailedOver, HostView, Leases};
 use bridge_model::lacp::Distribution;
 use bridge_model::replicated::NodeId;
 use bridge_model::site;
-use bridge_model::types::{InterfaceId, MacAddr};
+use bridge_model::types::{InterfaceId, MacAddr, Tpid, VlanTag};
+use fwd::ProtocolEvent;
 use fwd::mac::Isa;
 use fwd::trace::trace_frame;
 use oracle::generate::{self, name, vid};
+use wire::ethernet;
 use wire::tunnel::Mark;
 
 use super::traces::predicted;
@@ -60,8 +62,12 @@ const H3: NodeId = NodeId(3);
 /// The VIDs whose DF is h2. The DF of VID 12 is h3, with this host as its backup.
 const MOVING: [u16; 4] = [10, 11, 20, 21];
 
-fn pair((mode, trunks): (&str, &str), backup: NodeId, peers_down: &[&str]) -> Pair {
-    let text = format!("{SITE}gatewayBridges: [{{name: g, mode: {mode}}}]{trunks}");
+fn pair(mode: (&str, &str), backup: NodeId, peers_down: &[&str]) -> Pair {
+    pair_of(SITE, mode, backup, peers_down)
+}
+
+fn pair_of(site: &str, (mode, trunks): (&str, &str), backup: NodeId, peers_down: &[&str]) -> Pair {
+    let text = format!("{site}gatewayBridges: [{{name: g, mode: {mode}}}]{trunks}");
     let line = |designated, backup| DfPair { designated, backup: Some(backup) };
     let lines = MOVING.map(|raw| (vid(raw), line(NodeId(2), backup)));
     let table = DfTable::new(lines.into_iter().chain([(vid(12), line(H3, HERE))])).unwrap();
@@ -203,5 +209,24 @@ fn failover_to_another_host_leaves_the_local_image_unchanged() {
             "{}",
             mode.0
         );
+    }
+}
+
+#[test]
+fn s11_standby_trunk_copies_only_arp_and_nd_and_only_for_a_host_that_learns_addresses() {
+    let server = MacAddr::from_u64(SERVER);
+    let tag = |tci| VlanTag { tpid: Tpid::CTag, tci };
+    for (keys, learns) in [("evpn", true), ("evpn, addressRoutes: false", false), ("none", false)] {
+        let site = SITE.replace("kind: vxlan", &format!("kind: vxlan, controlPlane: {keys}"));
+        let mut pair = pair_of(&site, MODES[0], HERE, &[]);
+        for tags in [&[][..], &[tag(11)], &[tag(20), tag(30)]] {
+            for (ether_type, is_arp) in [(0x0806, true), (0x0800, false)] {
+                let frame = ethernet::build(MacAddr::BROADCAST, server, tags, ether_type, &[0; 46]);
+                assert_eq!(pair.bench.frame(pair.now, T0, &frame).sent, []);
+                let copy = pair.bench.protocols.pop().ok().map(|it| (it.event, it.bytes.to_vec()));
+                let expected = (ProtocolEvent::Overheard { interface: T0 }, frame);
+                assert_eq!(copy, (learns && is_arp).then_some(expected), "{keys} {tags:?}");
+            }
+        }
     }
 }
