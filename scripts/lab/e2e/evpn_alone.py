@@ -32,7 +32,7 @@ _VTEP_V6 = "fd00:254::1"
 _ANYCAST = "10.254.0.100"
 _LEAVES = ["10.255.20.8", "10.255.20.9"]
 _ESI = "esi ARBITRARY 11:22:33:44:55:66:77:88:99"
-_LOCAL, _SINGLE, _MULTIHOMED, _IRREGULAR = 1, 2, 3, 4
+_LOCAL, _SINGLE, _MULTIHOMED, _IRREGULAR, _MIGRANT = 1, 2, 3, 4, 5
 _ZONE = {"name": "dc", "kind": "vxlan", "hosts": ["gw-a"], "controlPlane": "evpn"}
 _SITE = {
     "hosts": [{"name": "gw-a", "vtep": _VTEP,
@@ -160,16 +160,42 @@ class Scene:
 
         def has_route() -> bool:
             return any(station in route and "10.0.10.5" in route for route in self.gobgp.routes(self.vtep))
-        with contextlib.closing(Port(self.vm, "eth0")) as vm:
-            vm.send(ethernet(BROADCAST, station, 0x0806, request))
-        expect(self.report, "the sender of an ARP request is advertised with its address", has_route, True)
-        self.gateway.cli("set", "accessPorts/vm", "sourceGuard=10.0.10.6")
-        expect(self.report, "but not while a source guard refuses it", has_route, False)
-        self.gateway.cli("undo")
-        expect(self.report, "it returns without the guard", has_route, True)
+
+        def speaks_and_has_route() -> bool:
+            """The station has no kernel that would answer the gateway, so it has to keep speaking."""
+            with contextlib.closing(Port(self.vm, "eth0")) as vm:
+                vm.send(ethernet(BROADCAST, station, 0x0806, request))
+            return has_route()
+        former = f"macadv {numbered.address(_SINGLE)} 10.0.10.5 etag 0 label {VNI}"
+        self.route(f"add {former}", _LEAVES[1])
+        expect(self.report, "a leaf has the address", lambda: "10.0.10.5" in self.gateway.said("suppression", "show"), True)
+        expect(self.report, "the sender of an ARP request takes it, and is advertised with it", speaks_and_has_route, True)
+        self.route(f"del {former}", _LEAVES[1])
+        for name, key, what in (("accessPorts/vm", "sourceGuard=10.0.10.6", "a source guard refuses it"),
+                                ("tunnelZones/dc", "addressRoutes=false", "address routes are off")):
+            self.gateway.cli("set", name, key)
+            expect(self.report, f"but not while {what}", lambda: (speaks_and_has_route(), self.is_advertised()), (False, True))
+            self.gateway.cli("undo")
+            expect(self.report, "it returns when that is undone", speaks_and_has_route, True)
         self.gateway.cli("suppression", "flush", "--all")
         expect(self.report, "and without it once the address is forgotten",
                lambda: (has_route(), self.is_advertised()), (False, True))
+
+    def migration(self) -> None:
+        mac = numbered.address(_MIGRANT)
+        route, rarp = f"macadv {mac} 0.0.0.0 etag 0 label {VNI}", mac_bytes(BROADCAST) + mac_bytes(mac) + b"\x80\x35"
+        # The MAC begins at the leaf, because GoBGP outbids only a route that has a sequence number.
+        self.route(f"add {route}", _LEAVES[0])
+        expect(self.report, "a leaf has another MAC", lambda: mac in remote_macs(self.gateway), True)
+        with contextlib.closing(Port(self.vm, "eth0")) as vm:
+            vm.send(numbered.frame(_MIGRANT, 0, None, _LOCAL))
+            expect(self.report, "it is advertised when it speaks on a local port",
+                   lambda: any(mac in one for one in self.gobgp.routes(self.vtep)), True)
+            self.route(f"add {route}", _LEAVES[0])
+            expect(self.report, "when a route moves it back, its former port is told",
+                   lambda: any(one.raw.startswith(rarp) for one in vm.recorder.since()), True)
+        self.route(f"del {route}", _LEAVES[0])
+        expect(self.report, "it goes with that route", lambda: mac in remote_macs(self.gateway), False)
 
     def segments(self) -> None:
         """The segments for which FRR gives the kernel no next-hop group. GoBGP's CLI cannot make a single-active one."""
@@ -289,6 +315,7 @@ def run(report: Report) -> None:
             scene.start()
             scene.routes()
             scene.addresses()
+            scene.migration()
             scene.segments()
             scene.tools()
             scene.restarts()

@@ -4,8 +4,11 @@ The server is 10.0.10.1 in the trunks' native VLAN, which also has an IPv6 route
 Each hypervisor has a guest in another VNI, which it routes.
 """
 
+import contextlib
 import dataclasses
 import json
+import socket
+import struct
 import time
 from collections.abc import Callable
 from typing import Any
@@ -13,11 +16,13 @@ from typing import Any
 import yaml
 
 from ..bgp import Router
+from ..capture import Port
 from ..expectations import contains, equals
 from ..fabric import Station
 from ..ipv6_router import Ipv6Router
 from ..netns import PATIENCE, inside, run, wait_until, write_sysctl
 from ..report import Report
+from ..wire import BROADCAST, ethernet, mac_bytes
 from .evpn_pair import PRINT_FOR_PROXMOX, add_frr, type_in, wait_up
 from .fabric_pair import FabricPair
 from .pair import GATEWAYS, VID, VNI
@@ -25,7 +30,9 @@ from .pair import GATEWAYS, VID, VNI
 GUEST_VNI = 5002
 # The subnets' third octet, by VNI.
 NETWORKS = {VNI: 10, GUEST_VNI: 20}
-_AGEING_SECONDS = 20
+# An owner that is asked four times in the ageing time loses its route after 25 s.
+_AGEING_SECONDS, _WITHDRAWAL_SECONDS = 40, 35
+_FLOATING = "10.0.10.77"
 
 
 @dataclasses.dataclass(frozen=True)
@@ -166,6 +173,14 @@ class RoutedPair(FabricPair):
                                    lambda family=family: [one.reaches(self.server, family=family, wait=1) for one in self.guests],
                                    all, seconds=2 * PATIENCE)
 
+    def take_floating_address(self, station: Station) -> None:
+        """As keepalived does, but with only one gratuitous ARP request."""
+        run("ip", "-n", station.namespace, "address", "add", f"{_FLOATING}/32", "dev", "eth0")
+        address = socket.inet_aton(_FLOATING)
+        request = struct.pack("!HHBBH6s4s6x4s", 1, 0x0800, 6, 4, 1, mac_bytes(station.mac), address, address)
+        with contextlib.closing(Port(station.namespace, "eth0")) as port:
+            port.send(ethernet(BROADCAST, station.mac, 0x0806, request))
+
     def check_addresses(self) -> None:
         report, server, spare = self.report, self.server, self.spare
         self.check_pings("at first")
@@ -181,16 +196,28 @@ class RoutedPair(FabricPair):
 
         run("ip", "-n", spare.namespace, "address", "flush", "dev", "eth0")
         server.forget_neighbours()
+        self.take_floating_address(server)
+        self.expect_routes("a floating address is advertised", (_FLOATING,), server.mac)
         silent_until, first = time.monotonic() + _AGEING_SECONDS + 2, self.holder()
         (second,) = set(GATEWAYS) - {first}
+        self.stop(second)()
+        wait_up(self.gateways[second])
+        report.eventually(f"{second} has restarted, and the pair is redundant", self.is_redundant)
         self.gateways[first].kill()
+        run("ip", "-n", server.namespace, "address", "delete", f"{_FLOATING}/32", "dev", "eth0")
+        self.take_floating_address(spare)
         self.routers[first].stop()
 
         def advertised() -> bool:
             shown = run("ip", "-n", self.gateways[second].namespace, "neighbour", "show", "nud", "permanent").stdout.split()
             return server.v4 in shown and server.v6 in shown
         report.eventually(f"{first} is killed, and {second} advertises the silent server's addresses", advertised)
-        report.check("they outlast the ageing time", not wait_until(lambda: not advertised(), silent_until - time.monotonic(), 1))
+        self.expect_routes("the floating address, which moved in the gap, has its new owner", (_FLOATING,), spare.mac)
+        run("ip", "-n", spare.namespace, "address", "flush", "dev", "eth0")
+        report.eventually("it is withdrawn before it ages when that owner stops answering", lambda: self.routes(_FLOATING),
+                          equals([[None]] * len(self.nodes)), seconds=_WITHDRAWAL_SECONDS)
+        report.check("the others outlast the ageing time",
+                     not wait_until(lambda: not advertised(), silent_until - time.monotonic(), 1))
         self.expect_routes("the hypervisors have them", (server.v4, server.v6), server.mac)
         self.expect_routes("the addresses that the second server gave up are withdrawn", (spare.v4, spare.v6), None)
         self.check_pings("after the fail-over")
