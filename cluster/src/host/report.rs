@@ -25,6 +25,7 @@ pub const SILENCE: Duration = Duration::from_secs(5);
 
 /// A host's status report, exchanged by gossip.
 #[derive(Clone, Debug, Default, PartialEq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Report {
     /// The host's release version.
     pub version: String,

@@ -1,7 +1,7 @@
 //! Feeds dropped frames to [`Strays`](crate::strays::Strays).
 
 use bridge_model::catalog::reason::DropReason;
-use bridge_model::types::{BridgePortRef, InterfaceId};
+use bridge_model::types::{BridgePortRef, InterfaceId, VlanTag};
 use wire::ethernet::Header;
 
 use crate::image::Image;
@@ -22,7 +22,7 @@ pub(in crate::pipeline) fn record_stray(
         return;
     }
     let sender = if reason == DropReason::TrunkStandby {
-        StraySender::Trunk { interface, vid: header.outer.map_or(0, |tag| tag.vid_raw()) }
+        StraySender::Trunk { interface, vid: header.outer.map_or(0, VlanTag::vid_raw) }
     } else {
         let class = &parsed.class;
         let from = image.bridge_port(class.bridge_ports, class.word.bridge_port());

@@ -30,13 +30,16 @@ fn tagged(frame: &[u8]) -> Vec<u8> {
 /// A datagram over IPv4, and one over IPv6.
 fn udp(port: u16) -> [Vec<u8>; 2] {
     let start = || PacketBuilder::ethernet2([4; 6], UNICAST);
-    [start().ipv4([10, 0, 0, 1], [10, 0, 0, 2], 255), start().ipv6([1; 16], [2; 16], 255)].map(
-        |ip| {
-            let mut frame = Vec::new();
-            ip.udp(49152, port).write(&mut frame, &[0; 24]).unwrap();
-            frame
-        },
-    )
+    [false, true].map(|is_v6| {
+        let ip = if is_v6 {
+            start().ipv6([1; 16], [2; 16], 255)
+        } else {
+            start().ipv4([10, 0, 0, 1], [10, 0, 0, 2], 255)
+        };
+        let mut frame = Vec::new();
+        ip.udp(49152, port).write(&mut frame, &[0; 24]).unwrap();
+        frame
+    })
 }
 
 fn icmpv6(to: [u8; 6], type_u8: u8) -> Vec<u8> {
