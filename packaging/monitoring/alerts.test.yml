@@ -199,6 +199,27 @@ tests:
         exp_samples:
           - {labels: '{alertname="SluiceCertificateExpired"}', value: 1}
 
+  - name: a token in use expires after two hours, and an unused one leaves the metrics then
+    interval: 1m
+    input_series:
+      - series: 'sluice_token_expiring{job="sluice", instance="a", host="gw-a", token="neutron"}'
+        values: 1x130
+      - series: 'sluice_token_expiry_timestamp_seconds{job="sluice", instance="a", host="gw-a", token="neutron"}'
+        values: 7200x130
+      - series: 'sluice_token_expiring{job="sluice", instance="a", host="gw-a", token="old"}'
+        values: 1x120 stale
+      - series: 'sluice_token_expiry_timestamp_seconds{job="sluice", instance="a", host="gw-a", token="old"}'
+        values: 7200x120 stale
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 119m
+        exp_samples:
+          - {labels: '{alertname="SluiceTokenExpiring"}', value: 2}
+      - expr: *firing
+        eval_time: 122m
+        exp_samples:
+          - {labels: '{alertname="SluiceTokenExpired"}', value: 1}
+
   - name: a drain is no fail-over, and a failure is one for ten minutes
     interval: 1m
     input_series:

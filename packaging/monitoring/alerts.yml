@@ -109,6 +109,26 @@ groups:
           commands: |
             sluice cluster credentials
 
+      - alert: SluiceTokenExpiring
+        expr: sluice_token_expiring == 1 and sluice_token_expiry_timestamp_seconds > time()
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The API token {{ $labels.token }} expires soon"
+          description: "Give its clients a new token, and revoke this one."
+          commands: |
+            sluice cluster tokens
+
+      - alert: SluiceTokenExpired
+        expr: sluice_token_expiry_timestamp_seconds <= time() and sluice_token_expiring == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A client of {{ $labels.host }} uses the expired API token {{ $labels.token }}"
+          description: "Its requests fail. Give it a new token, and revoke this one."
+          commands: |
+            sluice cluster tokens
+
   - name: sluice-redundancy
     rules:
       - alert: SluiceVlansDown
@@ -299,7 +319,7 @@ groups:
       # does not alert beside its cause, unless it is an error and the cause only a warning.
       - alert: SluiceError
         expr: |
-          sluice_condition{severity="error", code!~"WORKER_STALLED|NO_LEADER|STORE_UNAVAILABLE|LOG_DIVERGED|CERTIFICATE_EXPIRED|VLANS_DOWN|VLANS_DUPLICATED"}
+          sluice_condition{severity="error", code!~"WORKER_STALLED|NO_LEADER|STORE_UNAVAILABLE|LOG_DIVERGED|CERTIFICATE_EXPIRED|TOKEN_EXPIRED|VLANS_DOWN|VLANS_DUPLICATED"}
             unless on (job, instance, cause)
           label_replace(sluice_condition{severity="error", cause=""}, "cause", "$1", "code", "(.+)")
         for: 1m
@@ -314,7 +334,7 @@ groups:
       - alert: SluiceWarning
         expr: |
           sluice_condition{severity="warning", cause="",
-            code!~"MEMBER_SILENT|HEARTBEAT_PATH_LOST|CERTIFICATE_EXPIRING|LAG_MEMBER_OUT|STATION_FLAPPING|PATH_MTU",
+            code!~"MEMBER_SILENT|HEARTBEAT_PATH_LOST|CERTIFICATE_EXPIRING|TOKEN_EXPIRING|LAG_MEMBER_OUT|STATION_FLAPPING|PATH_MTU",
             code!~"DISK_LOW|DISK_FAILING|MEMBER_STORE_UNAVAILABLE|WORKER_STALLED|VLANS_DOWN|VLANS_DUPLICATED|VLANS_WAITING"}
         for: 5m
         labels: {severity: warning}

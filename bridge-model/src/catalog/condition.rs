@@ -119,9 +119,14 @@ conditions! {
         remedy: "Save this member's site with `sluice export`. Then remove the member, stop it, and run `sluiced --reset-cluster` or `sluice-witness --reset-cluster`. Start it, join it again, and apply what is missing.",
         details: "\"A reverted disk\" in docs/operate/recovery.md has the steps. The condition also clears if a leader with the same log returns.";
     CertificateExpired = "CERTIFICATE_EXPIRED", Error,
-        meaning: "A certificate or CA that this host or a controller uses has expired.",
+        meaning: "A certificate or CA that this host or one of its clients uses has expired.",
         effect: "New connections that depend on it fail: those of remote clients and of joining hosts.",
         remedy: "Renew or replace the certificate that the message names. `sluice cluster credentials` lists them all.",
+        details: "If the date is not in the past, check the clock of this host. See docs/operate/security.md.";
+    TokenExpired = "TOKEN_EXPIRED", Error,
+        meaning: "A client has presented an API token to this host in the last hour, and that token has expired.",
+        effect: "The client's requests fail.",
+        remedy: "Give the client a new token (`sluice cluster token --api ROLE`), and revoke the old one (`sluice cluster revoke-token NAME`).",
         details: "If the date is not in the past, check the clock of this host. See docs/operate/security.md.";
     ForwarderConflict = "FORWARDER_CONFLICT", Error,
         meaning: "A gateway that is not in step with this cluster wants to forward the same VLANs.",
@@ -324,10 +329,15 @@ conditions! {
         remedy: "Synchronise that member's clock with NTP (`timedatectl`). No restart is needed.",
         details: "If there are only two clocks to compare, each member names the other: check both. See docs/operate/recovery.md#clocks.";
     CertificateExpiring = "CERTIFICATE_EXPIRING", Warning,
-        meaning: "A certificate or CA that this host or a controller uses expires soon.",
+        meaning: "A certificate or CA that this host or one of its clients uses expires soon.",
         effect: "None until the date in the message; then connections that depend on it fail.",
         remedy: "Before that date, renew or replace the certificate that the message names. `sluice cluster credentials` lists them all.",
         details: "The condition is raised in the last quarter of the certificate's lifetime, at most a year ahead. See docs/operate/security.md.";
+    TokenExpiring = "TOKEN_EXPIRING", Warning,
+        meaning: "An API token expires soon.",
+        effect: "None until the date in the message; then the requests of its clients fail.",
+        remedy: "Give its clients a new token (`sluice cluster token --api ROLE`), and revoke the old one (`sluice cluster revoke-token NAME`).",
+        details: "docs/operate/security.md says when the warning begins.";
     ApiUnserved = "API_UNSERVED", Warning,
         meaning: "The node file sets an address for the remote API, but sluiced cannot serve the API there.",
         effect: "Remote clients cannot connect; the local socket works.",
@@ -450,10 +460,14 @@ conditions! {
         meaning: "The MAC table is at least 90% full.",
         effect: "The ports with the most MACs stop learning, and frames to unlearned MACs are flooded.",
         remedy: "Set `macLimit` on the port or bridge that learns the most (`sluice ports`), or raise `stations` in the node file and restart sluiced.";
+    MacSyncIncomplete = "MAC_SYNC_INCOMPLETE", Warning,
+        meaning: "Another host announces more MACs, or MACs on more ports or bridges, than this host takes.",
+        effect: "Frames to the further MACs are flooded until those send, and a takeover may not announce them.",
+        remedy: "Find the port with too many MACs on that host (`sluice ports`), and set its `macLimit`. The missing MACs arrive within a minute once they fit.";
     CountersExhausted = "COUNTERS_EXHAUSTED", Warning,
-        meaning: "This host has had more ports at a time, or more trunk names since it started, than it has counters for.",
+        meaning: "This host has had more ports or trunks at a time than it has counters for.",
         effect: "Further ports forward, but they share one set of counters and their `macLimit` is not enforced.",
-        remedy: "Drain the host and restart `sluiced`, which frees the counters of deleted ports and trunks. Reuse trunk names to avoid this.";
+        remedy: "Delete ports or trunks of this host, then drain it and restart `sluiced`.";
     LearningBehind = "LEARNING_BEHIND", Warning,
         meaning: "New MACs wait for more than half a second, because the thread `sluice-learn` gets too little CPU time.",
         effect: "Frames to those MACs are flooded until they are learned, which lowers the forwarding rate.",
@@ -550,13 +564,14 @@ conditions! {
 
 impl Reason {
     /// The errors under which forwarding goes on, so that a host is DEGRADED by them and not FAILED.
-    pub const LOSSLESS: [Self; 7] = [
+    pub const LOSSLESS: [Self; 8] = [
         Self::AccountingDifference,
         Self::SiteRefused,
         Self::NodeFileRefused,
         Self::StoreUnavailable,
         Self::LogDiverged,
         Self::CertificateExpired,
+        Self::TokenExpired,
         Self::NoLeader,
     ];
 }

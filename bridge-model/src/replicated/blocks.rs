@@ -11,16 +11,14 @@ const BLOCK: usize = 256;
 /// The queue, oldest element first.
 #[derive(Clone)]
 pub(super) struct BlockQueue<T> {
-    /// Every block except the last is full.
-    blocks: VecDeque<Arc<Vec<T>>>,
-    /// Number of elements already popped from the first block. Always less than `BLOCK`.
-    popped: usize,
+    /// Every block except the first and the last is full, and none is empty.
+    blocks: VecDeque<Arc<VecDeque<T>>>,
     len: usize,
 }
 
 impl<T> Default for BlockQueue<T> {
     fn default() -> Self {
-        Self { blocks: VecDeque::new(), popped: 0, len: 0 }
+        Self { blocks: VecDeque::new(), len: 0 }
     }
 }
 
@@ -46,8 +44,10 @@ impl<T> BlockQueue<T> {
 
     /// The element at an index below [`Self::len`].
     fn at(&self, index: usize) -> &T {
-        let index = self.popped + index;
-        &self.blocks[index / BLOCK][index % BLOCK]
+        match index.checked_sub(self.blocks[0].len()) {
+            Some(index) => &self.blocks[1 + index / BLOCK][index % BLOCK],
+            None => &self.blocks[0][index],
+        }
     }
 
     pub(super) fn first(&self) -> Option<&T> {
@@ -78,10 +78,10 @@ impl<T: Clone> BlockQueue<T> {
     pub(super) fn push(&mut self, element: T) {
         self.len += 1;
         match self.blocks.back_mut() {
-            Some(last) if last.len() < BLOCK => Arc::make_mut(last).push(element),
+            Some(last) if last.len() < BLOCK => Arc::make_mut(last).push_back(element),
             _ => {
-                let mut block = Vec::with_capacity(BLOCK);
-                block.push(element);
+                let mut block = VecDeque::with_capacity(BLOCK);
+                block.push_back(element);
                 self.blocks.push_back(Arc::new(block));
             }
         }
@@ -89,14 +89,17 @@ impl<T: Clone> BlockQueue<T> {
 
     /// Removes and returns the oldest element.
     pub(super) fn pop_front(&mut self) -> Option<T> {
-        let first = self.first()?.clone();
-        self.len -= 1;
-        self.popped += 1;
-        if self.popped == BLOCK || self.len == 0 {
+        let block = Arc::make_mut(self.blocks.front_mut()?);
+        let first = block.pop_front()?;
+        if block.is_empty() {
             self.blocks.pop_front();
-            self.popped = 0;
         }
+        self.len -= 1;
         Some(first)
+    }
+
+    pub(super) fn last_mut(&mut self) -> Option<&mut T> {
+        Arc::make_mut(self.blocks.back_mut()?).back_mut()
     }
 }
 
@@ -111,6 +114,14 @@ impl<T: Clone> FromIterator<T> for BlockQueue<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn popped_element_is_freed_at_once() {
+        let element = Arc::new(1);
+        let mut blocks: BlockQueue<_> = [Arc::clone(&element), Arc::new(2)].into_iter().collect();
+        blocks.pop_front();
+        assert_eq!(Arc::strong_count(&element), 1);
+    }
 
     #[test]
     fn block_queue_matches_vecdeque_and_clones_are_independent() {

@@ -77,7 +77,7 @@ pub(super) fn changes(
     Ok(differing(staged.changed))
 }
 
-/// The objects whose before and after states differ, in the order of [`ObjectRef`].
+/// The objects whose before and after states differ, in the given order.
 pub(super) fn differing(
     sides: impl IntoIterator<Item = (ObjectRef, BeforeAfter)>,
 ) -> Vec<ObjectChange> {

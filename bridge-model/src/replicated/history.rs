@@ -1,11 +1,11 @@
 //! The change history of the site.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::blocks::BlockQueue;
-use super::{Author, Object, WallTime};
-use crate::topology::{Difference, ObjectChange, ObjectRef, Topology};
+use super::{Author, Changes, Object, Packing, WallTime};
+use crate::topology::{Difference, ObjectRef, Topology};
 use crate::types::Revision;
 
 /// The cause of a change to the site.
@@ -33,22 +33,21 @@ pub struct Record {
     /// The id of the request.
     pub request: Option<String>,
     pub cause: Cause,
-    /// The changed objects, in the order of [`ObjectRef`].
-    pub objects: Vec<ObjectChange>,
+    pub objects: Changes,
 }
 
 impl Record {
     /// Whether the record changes this object.
     pub fn touches(&self, object: &ObjectRef) -> bool {
-        self.objects.binary_search_by(|change| change.object.cmp(object)).is_ok()
+        self.objects.get(object).is_some()
     }
 
     /// The changes in the form shown to users.
     pub fn differences(&self) -> Vec<Difference> {
         let (mut old, mut new) = (Topology::default(), Topology::default());
-        for change in &self.objects {
-            change.before.clone().and_then(|before| old.put(before));
-            change.after.clone().and_then(|after| new.put(after));
+        for change in self.objects.iter() {
+            change.before.and_then(|before| old.put(before));
+            change.after.and_then(|after| new.put(after));
         }
         old.diff(&new)
     }
@@ -122,13 +121,30 @@ impl History {
     }
 
     /// For each object that has changed since revision `after`, the value that it had at that revision.
-    pub(super) fn before(&self, after: Revision) -> BTreeMap<&ObjectRef, Option<&Object>> {
+    pub(super) fn before(
+        &self,
+        after: Revision,
+    ) -> impl Iterator<Item = (ObjectRef, Option<Object>)> {
         let index = self.records.partition_point(|record| record.revision <= after);
-        let newest_first = self.records.iter_from(index).rev();
-        newest_first
-            .flat_map(|record| &record.objects)
-            .map(|change| (&change.object, change.before.as_ref()))
-            .collect()
+        let mut seen = BTreeSet::new();
+        let changes = self.records.iter_from(index).flat_map(|record| record.objects.iter());
+        changes
+            .filter(move |change| seen.insert(change.object.clone()))
+            .map(|change| (change.object, change.before))
+    }
+
+    /// Packs the changes of the newest record. They stay as they are if packing would alter them.
+    pub fn pack_newest(&mut self, packing: &'static dyn Packing) {
+        let Some(record) = self.records.last_mut() else { return };
+        let packed = Changes::packed(record.objects.iter(), packing);
+        if packed == record.objects {
+            Arc::make_mut(record).objects = packed;
+        }
+    }
+
+    /// The approximate memory in use, in bytes.
+    pub fn memory(&self) -> usize {
+        self.records().map(|record| size_of::<Record>() + record.objects.memory()).sum()
     }
 
     /// Whether the record of `revision` would still be kept after one more record with this many object changes.
@@ -155,7 +171,7 @@ impl History {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::topology::{Bridge, Kind};
+    use crate::topology::{Bridge, Kind, ObjectChange};
 
     fn record(revision: u64, changes: usize) -> Arc<Record> {
         let bridge = |name: &str| Object::Bridge(Bridge::new(name.parse().unwrap()));
@@ -170,7 +186,7 @@ mod tests {
             author: Author::default(),
             request: None,
             cause: Cause::Change,
-            objects: vec![change; changes],
+            objects: vec![change; changes].into(),
         })
     }
 

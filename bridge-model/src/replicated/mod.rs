@@ -9,6 +9,7 @@
 
 mod addresses;
 mod blocks;
+mod changes;
 mod clock;
 mod command;
 mod drain;
@@ -30,6 +31,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub use addresses::MAX_ADDRESSES;
+pub use changes::{Changes, Packing};
 pub use command::{
     Action, Answer, Author, Change, Changed, Command, Edit, Etag, Preconditions, Presence, Refusal,
     RequestId,
@@ -113,7 +115,7 @@ pub struct Replicated {
     pub drill: Option<Drill>,
     /// The member whose drain is being prepared, and the log index of the latest request for that.
     pub preparing_drain: Option<(NodeId, u64)>,
-    /// The only part in which members may differ: a release before 0.4.0 does not keep it.
+    /// Members may differ in this part, because a release before 0.4.0 does not keep it.
     pub stored_macs: StoredMacs,
     /// The CA rotation in progress, and the retired CAs.
     pub ca_state: Arc<CaState>,

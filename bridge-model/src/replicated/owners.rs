@@ -6,7 +6,7 @@
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
 
-use super::{Author, Object, ObjectChange, Refusal, Replicated};
+use super::{Author, Changes, Object, ObjectChange, Refusal, Replicated};
 use crate::topology::{Kind, Metadata, ObjectRef, Topology};
 use crate::types::{Name, Revision};
 
@@ -126,9 +126,10 @@ impl Replicated {
     ) -> Result<(), Refusal> {
         let actual = self.revision;
         let Some(expected) = expected.filter(|expected| *expected != actual) else { return Ok(()) };
-        let is_foreign = |change: &ObjectChange| change.owners().all(|it| author.is_barred_by(it));
+        let is_foreign = |change: ObjectChange| change.owners().all(|it| author.is_barred_by(it));
         let later = self.history.records().rev().take_while(|record| record.revision > expected);
-        if self.history.reaches(expected) && later.flat_map(|it| &it.objects).all(is_foreign) {
+        if self.history.reaches(expected) && later.flat_map(|it| it.objects.iter()).all(is_foreign)
+        {
             return Ok(());
         }
         Err(Refusal::RevisionMismatch { expected, actual })
@@ -138,10 +139,12 @@ impl Replicated {
     /// history remembers it. An export has such copies, and their owner may have changed or deleted them since.
     pub fn foreign_copies<'a>(&'a self, author: &'a Author) -> impl Fn(&Object) -> bool + 'a {
         let earlier = LazyCell::new(move || {
-            let mut earlier: BTreeMap<ObjectRef, Vec<Object>> = BTreeMap::new();
-            for change in self.history.records().flat_map(|record| &record.objects) {
-                if let Some(before) = change.before.as_ref().filter(|it| it.owner().is_some()) {
-                    earlier.entry(change.object.clone()).or_default().push(before.clone());
+            let mut earlier: BTreeMap<ObjectRef, Vec<&Changes>> = BTreeMap::new();
+            for changes in self.history.records().map(|record| &record.objects) {
+                for change in changes.iter() {
+                    if change.before.is_some_and(|it| it.owner().is_some()) {
+                        earlier.entry(change.object).or_default().push(changes);
+                    }
                 }
             }
             earlier
@@ -150,11 +153,14 @@ impl Replicated {
             let object = author.assign_owner(&self.topology, written.clone());
             let name = object.reference();
             let current = self.topology.object(&name);
+            let replaced_it = |changes: &&Changes| {
+                changes.get(&name).is_some_and(|change| change.before.as_ref() == Some(written))
+            };
             author.is_barred_by(object.owner())
                 // Leaving out an object that has become the author's would prune it.
                 && current.as_ref().is_none_or(|it| author.is_barred_by(it.owner()))
                 && (current.as_ref() == Some(&object)
-                    || earlier.get(&name).is_some_and(|all| all.contains(written)))
+                    || earlier.get(&name).is_some_and(|all| all.iter().rev().any(replaced_it)))
         }
     }
 }

@@ -21,9 +21,9 @@ impl Replicated {
 
     /// The object changes that undo the pending change.
     pub(super) fn undo_pending(&self) -> Vec<ObjectChange> {
-        let changes = self.pending_record().into_iter().flat_map(|record| &record.objects);
+        let changes = self.pending_record().into_iter().flat_map(|record| record.objects.iter());
         edit::differing(changes.map(|change| {
-            (change.object.clone(), (self.topology.object(&change.object), change.before.clone()))
+            (change.object.clone(), (self.topology.object(&change.object), change.before))
         }))
     }
 
@@ -46,7 +46,9 @@ impl Replicated {
         author: &Author,
     ) -> Result<(), Refusal> {
         let Some(record) = self.pending_record() else { return Ok(()) };
-        let is_apart = |it: &ObjectChange| it.is_of(author.owner()) && !record.touches(&it.object);
+        let pending = record.objects.names();
+        let is_apart =
+            |it: &ObjectChange| it.is_of(author.owner()) && !pending.contains(&it.object);
         let outlasts_rollback = || {
             let mut reverted = site.clone();
             reverted.apply_changes(&self.undo_pending());
@@ -69,7 +71,7 @@ impl Replicated {
                 return Err(Refusal::TrialOfOtherOwner(revision));
             }
             if let Some(record) = self.pending_record() {
-                author.scope.check(&self.topology, &self.topology, &record.objects)?;
+                author.scope.check(&self.topology, &self.topology, &record.objects.to_vec())?;
             }
             self.pending_confirm = None;
             self.confirmed = Some(revision);

@@ -53,7 +53,7 @@ impl Replicated {
             author: Author::default(),
             request: None,
             cause: plan.cause,
-            objects: plan.objects,
+            objects: plan.objects.into(),
         };
         Ok((topology, record))
     }
@@ -169,10 +169,9 @@ impl Replicated {
         let is_beside_pending = self.is_other_owner_pending(author);
         // A rollback ends the author's own pending change, so it must not leave a part of that in force.
         let ending = self.pending_record().filter(|_| !is_beside_pending);
+        let ended = ending.map(|record| record.objects.names()).unwrap_or_default();
         objects.retain(|change| {
-            author.force
-                || change.is_of(author.owner())
-                || ending.is_some_and(|record| record.touches(&change.object))
+            author.force || change.is_of(author.owner()) || ended.contains(&change.object)
         });
         // Undoing only later changes would keep the pending change and cancel its timer.
         if !objects.is_empty() && ending.is_some_and(|record| record.revision <= to) {
@@ -194,14 +193,14 @@ impl Replicated {
     /// Whether the site has been exactly `site` at a revision that the history reaches.
     pub fn has_stored(&self, site: &Topology) -> bool {
         let changes = self.topology.changes_to(site);
-        let mut differing: BTreeSet<_> = changes.iter().map(|change| &change.object).collect();
+        let mut differing: BTreeSet<_> = changes.into_iter().map(|change| change.object).collect();
         differing.is_empty()
             || self.history.records().rev().any(|record| {
-                for change in &record.objects {
+                for change in record.objects.iter() {
                     if site.object(&change.object) == change.before {
                         differing.remove(&change.object);
                     } else {
-                        differing.insert(&change.object);
+                        differing.insert(change.object);
                     }
                 }
                 differing.is_empty()
@@ -223,10 +222,12 @@ impl Replicated {
         if !self.history.reaches(revision) {
             return Err(self.unknown_revision(revision));
         }
-        let targets = self.history.before(revision).into_iter();
-        Ok(edit::differing(targets.map(|(object, target)| {
-            (object.clone(), (self.topology.object(object), target.cloned()))
-        })))
+        let mut changes = edit::differing(self.history.before(revision).map(|(object, target)| {
+            let now = self.topology.object(&object);
+            (object, (now, target))
+        }));
+        changes.sort_by(|left, right| left.object.cmp(&right.object));
+        Ok(changes)
     }
 
     /// The site after a plan, if the author may carry the plan out and the result is valid.
@@ -283,7 +284,7 @@ impl Replicated {
             author: Author { scope, ..Author::new(&author.name, &author.origin) },
             request: command.request.as_ref().map(|request| request.id.clone()),
             cause: plan.cause,
-            objects: plan.objects,
+            objects: plan.objects.into(),
         });
         self.revision = revision;
         self.history.push(Arc::clone(&record));

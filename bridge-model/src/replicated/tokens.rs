@@ -46,6 +46,9 @@ pub struct Token {
     pub digest: TokenDigest,
     pub name: String,
     pub purpose: Purpose,
+    /// When the token was created. It only times the warning of its expiry: a release before 0.6.0 drops it, so members
+    /// may differ in it.
+    pub issued: Option<WallTime>,
     /// The time from which the token is invalid.
     pub expires: WallTime,
     /// The owner and limits of an API token.
@@ -122,7 +125,8 @@ impl Tokens {
         let in_use = self.tokens.values().find(|other| {
             other.expires > now && (other.name == token.name || other.digest == token.digest)
         });
-        if let Some(other) = in_use.filter(|other| *other != token) {
+        let differs = |other: &&Token| **other != Token { issued: other.issued, ..token.clone() };
+        if let Some(other) = in_use.filter(differs) {
             return Err(Refusal::TokenExists(other.name.clone()));
         }
         self.tokens.retain(|_, other| other.expires > now);

@@ -158,7 +158,7 @@ impl Ledger {
 
     fn read(&mut self, record: &Record) {
         let mut taken = Vec::new();
-        for change in &record.objects {
+        for change in record.objects.of_kinds(&[Kind::Bridge, Kind::VlanLink]) {
             let [before, after] =
                 [&change.before, &change.after].map(|side| side.as_ref().map(Object::bare));
             if let (Some(Object::Bridge(bridge)), None) = (before, after) {
@@ -173,13 +173,13 @@ impl Ledger {
                 self.releases.insert(number, Release { bridge: bridge.clone(), at, required });
                 self.marker.lineage.record_release(at);
             }
-            taken.extend(after);
+            taken.extend(after.map(|(number, bridge)| (number, bridge.clone())));
         }
         // Process newly taken identifiers after all releases, because one change can swap identifiers.
         for (number, bridge) in taken {
             match number {
-                WireId::Vni(_) => self.take_vni(bridge, number),
-                WireId::Vlan(key) => self.take_vlan(bridge, &key),
+                WireId::Vni(_) => self.take_vni(&bridge, number),
+                WireId::Vlan(key) => self.take_vlan(&bridge, &key),
             }
         }
     }
@@ -238,7 +238,8 @@ impl Ledger {
 
     /// Records the hosts of changed or removed trunks, which an outdated host may still use.
     fn note_former_gateways(&mut self, record: &Record, site: &Topology) {
-        for before in record.objects.iter().filter_map(|change| change.before.as_ref()) {
+        let changes = record.objects.of_kinds(&[Kind::Trunk, Kind::Lag]);
+        for before in changes.filter_map(|change| change.before) {
             let links = match before.bare() {
                 Object::Trunk(trunk) => site.links_of_trunk(trunk),
                 Object::Lag(lag) => &lag.members,

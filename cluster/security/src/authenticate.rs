@@ -4,7 +4,6 @@
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -22,7 +21,7 @@ use tower::{BoxError, Layer, Service};
 
 use super::accept::Origin;
 use super::audit::{Audit, Entry};
-use super::expiry::ClientCertificates;
+use super::clients::Clients;
 use super::identity::{Certified, ClientIdentity};
 use super::token::{ApiToken, TokenError};
 use super::{Caller, roles, stream};
@@ -60,13 +59,12 @@ pub struct Authenticator {
     state: ReadState,
     wall: Wall,
     audit: Option<Audit>,
-    refused: Arc<AtomicU64>,
-    clients: Arc<ClientCertificates>,
+    clients: Arc<Clients>,
 }
 
 impl fmt::Debug for Authenticator {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Authenticator").field("refused", &self.refused).finish_non_exhaustive()
+        f.debug_struct("Authenticator").finish_non_exhaustive()
     }
 }
 
@@ -75,23 +73,18 @@ impl Authenticator {
     /// callers that lack the required role are recorded in `audit`. Unauthenticated ones are only counted, so that they
     /// cannot flood the log.
     pub fn new(state: ReadState, wall: Wall, audit: Option<Audit>) -> Self {
-        Self { state, wall, audit, refused: Arc::default(), clients: Arc::default() }
+        Self { state, wall, audit, clients: Arc::default() }
     }
 
-    /// Records the accepted certificates in `clients`.
+    /// Records the presented credentials and the refusals in `clients`.
     #[must_use]
-    pub fn recording(self, clients: Arc<ClientCertificates>) -> Self {
+    pub fn recording(self, clients: Arc<Clients>) -> Self {
         Self { clients, ..self }
     }
 
     /// Returns a Tower layer that authenticates requests.
     pub fn layer(&self) -> AuthenticateLayer {
         AuthenticateLayer { authenticator: self.clone() }
-    }
-
-    /// Number of refused requests.
-    pub fn refused(&self) -> u64 {
-        self.refused.load(Ordering::Relaxed)
     }
 
     /// Identifies the caller of a request. A certificate takes precedence over a token.
@@ -146,12 +139,16 @@ impl Authenticator {
                 identity.name, identity.cluster
             )));
         }
-        self.clients.record(certified, (self.wall)());
+        self.clients.record_certificate(certified, (self.wall)());
         Ok(identity.role)
     }
 
     fn token(&self, digest: TokenDigest) -> Result<(String, ApiRole, Scope), Failure> {
         let (now, state) = ((self.wall)(), self.state()?);
+        let known = state.tokens.iter().find(|token| token.digest == digest);
+        if known.is_some() {
+            self.clients.record_token(digest, now);
+        }
         match state.tokens.api_role(digest, now) {
             // Refuse a token named `local:...`, because the history would show its caller as a user of the local
             // socket.
@@ -161,7 +158,6 @@ impl Authenticator {
             ))),
             Ok((token, role)) => Ok((token.name.clone(), role, token.scope.clone())),
             Err(error) => {
-                let known = state.tokens.iter().find(|token| token.digest == digest);
                 Err(unauthenticated(known.filter(|token| token.expires <= now).map_or_else(
                     || format!("the token is invalid: {error}"),
                     |token| {
@@ -350,7 +346,7 @@ where
                 })
             }
             Err(failure) => {
-                self.authenticator.refused.fetch_add(1, Ordering::Relaxed);
+                self.authenticator.clients.record_refusal();
                 tracing::debug!(path = request.uri().path(), %failure, "a request was refused");
                 let response = refusal(failure, is_grpc(request.headers()));
                 Box::pin(async {

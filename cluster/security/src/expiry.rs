@@ -1,20 +1,15 @@
 //! Decides when to warn about a certificate's expiry, and which remedy to suggest.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
-
 use bridge_model::replicated::WallTime;
 use bridge_model::text::Quoted;
 use bridge_model::types::Name;
-use parking_lot::Mutex;
 
-use super::identity::{Certified, ClientIdentity};
 use super::{format_time, identity, pki};
 
-const DAY_MS: u64 = 24 * 60 * 60 * 1000;
+pub(crate) const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// Maximum time before a certificate's expiry at which warnings start.
-const LONGEST_NOTICE: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+const LONGEST_NOTICE_MS: u64 = 365 * DAY_MS;
 
 /// The purpose of a certificate on this host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +24,7 @@ pub enum Usage {
     ClientCa,
     /// A server certificate, a certificate of its chain, or a trusted CA that the operator has installed.
     Operator,
-    /// Identifies a controller to this host's API.
+    /// Identifies a client to this host's API.
     Client,
 }
 
@@ -68,38 +63,25 @@ impl InUse {
         Some(Self { usage, subject, fingerprint: pki::fingerprint(der), not_before, not_after })
     }
 
-    /// Returns when warnings start: in the last quarter of the lifetime. Renewal, by Sluice or ACME, is due with a
-    /// third left, so by then it has been failing for a while.
     fn warns_from(&self) -> WallTime {
-        let quarter = Duration::from_millis(self.not_after.0.saturating_sub(self.not_before.0) / 4);
-        let notice = u64::try_from(quarter.min(LONGEST_NOTICE).as_millis()).unwrap_or_default();
-        WallTime(self.not_after.0 - notice)
+        WallTime(self.not_after.0 - notice_ms(self.not_after.0.saturating_sub(self.not_before.0)))
     }
 }
 
-/// The certificates that controllers have recently presented to this host. The cluster keeps no list of those that it has
-/// issued. A controller is a client with an owner, so a person's short-lived certificate raises no warning.
-#[derive(Debug, Default)]
-pub struct ClientCertificates(Mutex<BTreeMap<String, (InUse, WallTime)>>);
+/// Returns how long before its end a credential has a warning: for the last quarter of its lifetime. Renewal, by Sluice or
+/// ACME, is due with a third left, so by then it has been failing for a while.
+pub(crate) fn notice_ms(lifetime_ms: u64) -> u64 {
+    (lifetime_ms / 4).min(LONGEST_NOTICE_MS)
+}
 
-impl ClientCertificates {
-    /// How long a certificate counts as in use after a request.
-    const MEMORY_MS: u64 = 60 * 60 * 1000;
-
-    pub(crate) fn record(&self, certified: &Certified<ClientIdentity>, now: WallTime) {
-        let Certified { ref identity, fingerprint, not_before, not_after, .. } = *certified;
-        if identity.scope.owner.is_some() {
-            let subject = identity.name.clone();
-            let held = InUse { usage: Usage::Client, subject, fingerprint, not_before, not_after };
-            self.0.lock().insert(identity.name.clone(), (held, now));
-        }
-    }
-
-    /// The certificate that each controller has presented last.
-    pub fn in_use(&self, now: WallTime) -> Vec<InUse> {
-        let mut all = self.0.lock();
-        all.retain(|_, (_, seen)| now.0.abs_diff(seen.0) <= Self::MEMORY_MS);
-        all.values().map(|(held, _)| held.clone()).collect()
+/// Words the end of a credential.
+pub(crate) fn when(end: WallTime, is_expired: bool, now: WallTime) -> String {
+    let time = format_time(end);
+    let date = time.split_once('T').map_or(time.as_str(), |(date, _)| date);
+    if is_expired {
+        format!("expired on {date}")
+    } else {
+        format!("expires on {date}, in {} d", (end.0 - now.0) / DAY_MS)
     }
 }
 
@@ -112,13 +94,15 @@ pub enum Renewal {
     ByOthers,
 }
 
-/// A certificate that has expired or soon will.
+/// A certificate or token that has expired or soon will.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Expiry {
-    pub usage: Usage,
-    /// Whether the certificate has already expired.
+    /// The certificate's usage. `None` for an API token.
+    pub usage: Option<Usage>,
+    /// The certificate's subject, or the token's name.
+    pub subject: String,
     pub is_expired: bool,
-    /// A message that names the certificate, its expiry date and the remedy.
+    /// A message that names the credential, its expiry date and the remedy.
     pub message: String,
 }
 
@@ -147,13 +131,7 @@ fn warning(held: &InUse, host: &Name, renewal: Renewal, now: WallTime) -> Expiry
         Usage::Client => format!("the certificate of the client {}", Quoted(&held.subject)),
         Usage::Operator => format!("your certificate {}", Quoted(&held.subject)),
     };
-    let end = format_time(held.not_after);
-    let date = end.split_once('T').map_or(end.as_str(), |(date, _)| date);
-    let when = if is_expired {
-        format!("expired on {date}")
-    } else {
-        format!("expires on {date}, in {} d", (held.not_after.0 - now.0) / DAY_MS)
-    };
+    let when = when(held.not_after, is_expired, now);
     let remedy = match (held.usage, renewal) {
         (Usage::Member, Renewal::ByOthers) => {
             "no gateway or witness has renewed it; check that this host reaches one".to_owned()
@@ -171,12 +149,15 @@ fn warning(held: &InUse, host: &Name, renewal: Renewal, now: WallTime) -> Expiry
             "replace it in the `tls` folder; the files are read again without a restart".to_owned()
         }
     };
-    Expiry { usage: held.usage, is_expired, message: format!("{what} {when}: {remedy}") }
+    let message = format!("{what} {when}: {remedy}");
+    Expiry { usage: Some(held.usage), subject: held.subject.clone(), is_expired, message }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::clients::{Clients, MEMORY_MS};
+    use crate::identity::{Certified, ClientIdentity};
 
     fn valid_for_days(usage: Usage, days: u64) -> InUse {
         let (not_before, not_after) = (WallTime(0), WallTime(days * DAY_MS));
@@ -207,30 +188,32 @@ mod tests {
     }
 
     #[test]
-    fn controllers_certificate_warns_until_it_is_replaced_or_out_of_use() {
+    fn clients_certificate_warns_until_it_is_replaced_or_out_of_use() {
         use bridge_model::replicated::{ApiRole, ClusterId, Scope};
 
-        let (clients, now) = (ClientCertificates::default(), 80 * DAY_MS);
-        let present = |terms: &str, days: u64| {
+        let (clients, now) = (Clients::default(), 80 * DAY_MS);
+        let present = |terms: &str, from: u64, to: u64| {
             let scope = Scope::from_terms([terms]).unwrap();
             let (cluster, role) = (ClusterId::default(), ApiRole::Provisioner);
             let certified = Certified {
                 identity: ClientIdentity { cluster, name: "neutron".to_owned(), role, scope },
                 key: [0; 32],
                 fingerprint: [0; 32],
-                not_before: WallTime(0),
-                not_after: WallTime(days * DAY_MS),
+                not_before: WallTime(from * DAY_MS),
+                not_after: WallTime(to * DAY_MS),
                 issuers: Vec::new(),
             };
-            clients.record(&certified, WallTime(now));
-            at(&clients.in_use(WallTime(now)), now)
+            clients.record_certificate(&certified, WallTime(now));
+            at(&clients.certificates(WallTime(now)), now)
         };
 
-        assert_eq!(present("vids=7", 100), []);
-        assert!(present("owner=cloud", 100)[0].message.contains("client \"neutron\" expires"));
-        assert_eq!(present("owner=cloud", 400), []);
-        let end = now + ClientCertificates::MEMORY_MS;
-        assert_eq!([end, end + 1].map(|at| clients.in_use(WallTime(at)).len()), [1, 0]);
+        assert_eq!(present("vids=7", 79, 80), [], "a person's, for a day");
+        for (terms, from, to) in [("owner=cloud", 79, 80), ("vids=7", 78, 80), ("vids=7", 0, 100)] {
+            assert!(present(terms, from, to)[0].message.contains("client \"neutron\" expires"));
+            assert_eq!(present(terms, 0, 400), []);
+        }
+        let end = now + MEMORY_MS;
+        assert_eq!([end, end + 1].map(|at| clients.certificates(WallTime(at)).len()), [1, 0]);
     }
 
     #[test]
@@ -238,7 +221,10 @@ mod tests {
         let found =
             at(&[valid_for_days(Usage::Member, 9), valid_for_days(Usage::PeerCa, 9)], 10 * DAY_MS);
 
-        assert_eq!(found.iter().map(|expiry| expiry.usage).collect::<Vec<_>>(), [Usage::PeerCa]);
+        assert_eq!(
+            found.iter().filter_map(|expiry| expiry.usage).collect::<Vec<_>>(),
+            [Usage::PeerCa]
+        );
     }
 
     #[test]

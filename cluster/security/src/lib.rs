@@ -17,6 +17,7 @@
 pub mod accept;
 pub mod audit;
 pub mod authenticate;
+pub mod clients;
 pub mod connection;
 pub mod expiry;
 pub mod files;
@@ -29,6 +30,7 @@ pub mod roles;
 mod stream;
 pub mod tls;
 pub mod token;
+pub mod token_expiry;
 
 #[cfg(test)]
 mod tests;

@@ -6,7 +6,8 @@ use std::sync::{Arc, Weak};
 use bridge_model::replicated::{Action, Author, Member, NodeId, Replicated, RequestId};
 use bridge_model::types::Name;
 use cluster_raft::node::{NodeStatus, Proposed};
-use cluster_security::expiry::{ClientCertificates, Expiry};
+use cluster_security::clients::Clients;
+use cluster_security::expiry::Expiry;
 use failover::coverage::Coverage;
 use failover::member::Overview;
 use prost::bytes::Bytes;
@@ -56,7 +57,7 @@ pub trait Backend: std::fmt::Debug + Send + Sync + 'static {
     /// The certificates of this host that have expired or soon will.
     fn expiring(&self) -> Vec<Expiry>;
     /// Where the API records the certificates of its clients.
-    fn client_certificates(&self) -> Arc<ClientCertificates>;
+    fn clients(&self) -> Arc<Clients>;
     /// The skew of the members' clocks, as far as it is known.
     fn clock_skews(&self) -> Vec<ClockSkew>;
     /// The latest status reports of the other hosts, by name.
@@ -140,8 +141,8 @@ impl Backend for Cluster {
     fn outage_reason(&self) -> Option<String> {
         Cluster::outage_reason(self)
     }
-    fn client_certificates(&self) -> Arc<ClientCertificates> {
-        Cluster::client_certificates(self)
+    fn clients(&self) -> Arc<Clients> {
+        Cluster::clients(self)
     }
 
     fn expiring(&self) -> Vec<Expiry> {

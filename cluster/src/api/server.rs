@@ -68,7 +68,6 @@ macro_rules! add_services {
 #[derive(Clone, Debug)]
 pub struct Api {
     config: ConfigService,
-    authenticator: Authenticator,
     health: HealthReporter,
     stopping: Arc<watch::Sender<bool>>,
     names: Arc<[String]>,
@@ -147,7 +146,7 @@ impl Api {
         let wall = Arc::clone(&backend.options().wall);
         let member = Arc::clone(&backend);
         let authenticator = Authenticator::new(Arc::new(move || member.known_state()), wall, audit)
-            .recording(backend.client_certificates());
+            .recording(backend.clients());
         let (health, health_service) = tonic_health::server::health_reporter();
         let names = [
             "",
@@ -190,12 +189,7 @@ impl Api {
         let rest = rest::router(config.clone(), cluster, relay.clone());
         let routes = router(services, rest, &relay, &authenticator);
         let stopping = Arc::new(stopping);
-        Ok(Self { config, authenticator, health, stopping, names, routes, relay })
-    }
-
-    /// Number of requests refused because the caller was unauthenticated or its role did not allow them.
-    pub fn refused(&self) -> u64 {
-        self.authenticator.refused()
+        Ok(Self { config, health, stopping, names, routes, relay })
     }
 
     /// The config service, for in-process callers.

@@ -199,7 +199,7 @@ impl Backend for FakeMember {
             ..NodeStatus::default()
         }
     }
-    fn client_certificates(&self) -> Arc<cluster_security::expiry::ClientCertificates> {
+    fn clients(&self) -> Arc<cluster_security::clients::Clients> {
         Arc::default()
     }
     fn expiring(&self) -> Vec<cluster_security::expiry::Expiry> {

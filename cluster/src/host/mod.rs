@@ -307,6 +307,13 @@ impl Cluster {
         self.shared.with_macs(work)
     }
 
+    /// The members of whose MACs this host lacks some, because they exceed a limit.
+    pub fn incomplete_macs(&self) -> Vec<Name> {
+        let (state, ids) =
+            (self.state(), self.with_macs(|macs| macs.incomplete().collect::<Vec<_>>()));
+        ids.into_iter().filter_map(|id| Some(state.members.get(id)?.name.clone())).collect()
+    }
+
     /// The monotonic time that the MAC registry's methods expect as `now`.
     pub fn now(&self) -> Duration {
         self.shared.now()

@@ -16,7 +16,7 @@ use bridge_model::topology::Topology;
 use cluster_mac_sync::{Limits, Registry};
 use cluster_raft::node::{NearlyFull, Node, NodeStatus, StateAt};
 use cluster_raft::store::Identity;
-use cluster_security::expiry::ClientCertificates;
+use cluster_security::clients::Clients;
 use cluster_security::reload::Material;
 use failover::comparison::PeerReport;
 use failover::coverage::{Coverage, Sightings, TrunkReports};
@@ -42,7 +42,7 @@ pub(crate) struct RemoteApi {
     pub(crate) address: Option<SocketAddr>,
     /// The listener's certificate and trusted CAs, once they are loaded.
     pub(crate) material: Option<Arc<Material>>,
-    pub(crate) clients: Arc<ClientCertificates>,
+    pub(crate) clients: Arc<Clients>,
 }
 
 /// The state shared by all tasks of this member.

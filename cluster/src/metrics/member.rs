@@ -1,4 +1,4 @@
-//! The metrics that every member has, including a witness: quorum, other members and certificates.
+//! The metrics that every member has, including a witness: quorum, other members and credentials.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -58,6 +58,10 @@ impl MemberMetrics {
                 .map(|thread| thread.overview().held_up_max),
             heartbeat_paths: heartbeat_paths(cluster, &state),
             certificates: certificates(cluster),
+            tokens: tokens(cluster),
+            refused_requests: cluster.clients().refused(),
+            refused_macs: refused_macs(cluster, &state),
+            history_bytes: state.history.memory(),
             gateway_bridges: state.topology.gateway_bridges.keys().cloned().collect(),
             coverage: cluster.coverage(),
             status,
@@ -86,7 +90,13 @@ struct Sample {
     heartbeat_gap_max: Option<Duration>,
     heartbeat_paths: Vec<(Name, Path, Health)>,
     /// The certificates, keyed by usage.
-    certificates: BTreeMap<String, Certificate>,
+    certificates: BTreeMap<String, Lifetime>,
+    /// The watched API tokens, keyed by name.
+    tokens: BTreeMap<String, Lifetime>,
+    refused_requests: u64,
+    /// The members of which MAC sync has refused announcements, and their number.
+    refused_macs: Vec<(Name, u64)>,
+    history_bytes: usize,
 }
 
 impl Sample {
@@ -117,10 +127,10 @@ struct MemberSample {
     forwarded_vlans: Option<u32>,
 }
 
-/// The expiry status of all certificates with the same usage, such as `member` or `api`.
+/// The expiry status of a token, or of all certificates with the same usage, such as `member` or `api`.
 #[derive(Debug)]
-struct Certificate {
-    /// The earliest expiry among these certificates, since 1970.
+struct Lifetime {
+    /// The earliest expiry, since 1970.
     expiry: Duration,
     is_expiring: bool,
 }
@@ -161,18 +171,34 @@ fn heartbeat_paths(cluster: &Cluster, state: &Replicated) -> Vec<(Name, Path, He
     paths.filter_map(named).collect()
 }
 
-fn certificates(cluster: &Cluster) -> BTreeMap<String, Certificate> {
+fn certificates(cluster: &Cluster) -> BTreeMap<String, Lifetime> {
     let expiring = cluster.expiring();
     let mut by_usage = BTreeMap::new();
     for certificate in cluster.credentials().certificates {
         let seconds = certificate.expire_time.map_or(0, |time| time.seconds);
         let expiry = Duration::from_secs(u64::try_from(seconds).unwrap_or_default());
-        let is_expiring = expiring.iter().any(|one| one.usage.word() == certificate.usage);
-        let first =
-            by_usage.entry(certificate.usage).or_insert(Certificate { expiry, is_expiring });
+        let is_expiring =
+            expiring.iter().filter_map(|one| one.usage).any(|one| one.word() == certificate.usage);
+        let first = by_usage.entry(certificate.usage).or_insert(Lifetime { expiry, is_expiring });
         first.expiry = first.expiry.min(expiry);
     }
     by_usage
+}
+
+fn tokens(cluster: &Cluster) -> BTreeMap<String, Lifetime> {
+    let tokens = cluster.watched_tokens().into_iter().map(|token| {
+        let expiry = Duration::from_millis(token.expires.0);
+        (token.name, Lifetime { expiry, is_expiring: token.warning.is_some() })
+    });
+    tokens.collect()
+}
+
+fn refused_macs(cluster: &Cluster, state: &Replicated) -> Vec<(Name, u64)> {
+    cluster.with_macs(|macs| {
+        let counts = state.members.iter().map(|member| (member, macs.refused(member.id)));
+        let refused = counts.filter(|(_, count)| *count > 0);
+        refused.map(|(member, count)| (member.name.clone(), count)).collect()
+    })
 }
 
 const fn role_word(role: MemberRole) -> &'static str {
@@ -258,6 +284,12 @@ const FAMILIES: &[Family] = &[
         &[],
         "The newest revision of the site that this member has.",
         |sample, out| out.put(&[], sample.revision),
+    ),
+    Family::gauge(
+        "sluice_cluster_history_bytes",
+        &[],
+        "The approximate memory that the site's history takes.",
+        |sample, out| out.put(&[], sample.history_bytes),
     ),
     Family::gauge(
         "sluice_cluster_member_reachable",
@@ -366,6 +398,45 @@ const FAMILIES: &[Family] = &[
         |sample, out| {
             let mut all = sample.certificates.iter();
             all.try_for_each(|(usage, one)| out.flag(&[usage.as_str()], one.is_expiring))
+        },
+    ),
+    Family::gauge(
+        "sluice_token_expiry_timestamp_seconds",
+        &["token"],
+        "When the API token expires, in Unix time. Lists the tokens of whose expiry this member would warn.",
+        |sample, out| {
+            sample
+                .tokens
+                .iter()
+                .try_for_each(|(name, one)| out.seconds(&[name.as_str()], one.expiry))
+        },
+    ),
+    Family::gauge(
+        "sluice_token_expiring",
+        &["token"],
+        "1 if the API token expires soon, or has expired and is still presented.",
+        |sample, out| {
+            sample
+                .tokens
+                .iter()
+                .try_for_each(|(name, one)| out.flag(&[name.as_str()], one.is_expiring))
+        },
+    ),
+    Family::counter(
+        "sluice_api_requests_refused_total",
+        &[],
+        "API requests that were refused because their credential was missing, invalid or of too low a role.",
+        |sample, out| out.put(&[], sample.refused_requests),
+    ),
+    Family::counter(
+        "sluice_mac_sync_refused_total",
+        &["member"],
+        "The member's announcements of MACs that were refused, because they exceeded a limit or this host was far behind the log. Absent while 0.",
+        |sample, out| {
+            sample
+                .refused_macs
+                .iter()
+                .try_for_each(|(name, count)| out.put(&[name.as_str()], *count))
         },
     ),
 ];

@@ -22,6 +22,7 @@ mod damage;
 mod etcd;
 mod figures;
 mod growth;
+mod history;
 mod killer;
 mod leader;
 mod ledger;

@@ -1,4 +1,4 @@
-//! Frees the counter slots of removed ports and interfaces, so that VM churn does not exhaust them.
+//! Frees the counter slots of removed ports, trunks and interfaces, so that churn does not exhaust them.
 
 use std::collections::BTreeSet;
 
@@ -15,6 +15,7 @@ const RESERVE: usize = 2048;
 impl Control {
     /// Frees unused counter slots. Call only when every worker runs the newest tables.
     pub(super) fn free_counters(&mut self) {
+        self.free_trunk_counters();
         if self.compiler.slots.spare() >= RESERVE {
             return;
         }
@@ -42,5 +43,22 @@ impl Control {
         self.shared.past_counts.lock().record(&released, &raw);
         self.shared.baselines.lock().forget(&released);
         self.shared.observed.lock().samples.forget(|sample| released.contains(&sample.port));
+    }
+
+    fn free_trunk_counters(&mut self) {
+        let site = self.shared.site();
+        let slots = &mut self.compiler.slots;
+        let released =
+            slots.release_trunks(|name| site.tables.ports.iter().all(|port| port.name != *name));
+        if released.is_empty() {
+            return;
+        }
+        for (name, block) in released {
+            let raw = |vid| self.shared.raw_vid_counts(block, vid);
+            self.shared.past_counts.lock().record_trunk(block, raw);
+            // A baseline would refer to the counts of the old block if the trunk returned.
+            self.shared.baselines.lock().forget(slots.find(&Owner::Port(name)).as_slice());
+        }
+        self.compiler.forget_checked();
     }
 }

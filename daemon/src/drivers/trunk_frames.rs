@@ -99,8 +99,7 @@ pub fn frames_in(
     vids: impl Iterator<Item = VlanId>,
 ) -> u64 {
     let Some(block) = site.slots.find_trunk(trunk) else { return 0 };
-    let workers = &shared.workers;
-    vids.flat_map(|vid| workers.iter().map(move |one| one.counters.vid(block, vid).rx.frames)).sum()
+    vids.map(|vid| shared.vid_counts(block, vid).rx.frames).sum()
 }
 
 /// The interfaces of a trunk on this host.

@@ -35,7 +35,7 @@ use std::time::Duration;
 use bridge_model::compile::{BridgePortRoute, HostView, Note, Numbering, Tables};
 use bridge_model::replicated::{RotationProgress, WallTime};
 use bridge_model::topology::{Topology, UnderlayLink};
-use bridge_model::types::{BridgePortId, Epoch, Fid, Name, Revision};
+use bridge_model::types::{BridgePortId, Epoch, Fid, Name, Revision, VlanId};
 use cluster::api::MemberRefusal;
 use cluster::inbox::Inbox;
 use cluster::security::expiry::Expiry;
@@ -43,7 +43,7 @@ use failover::announce::RecentMacs;
 use failover::comparison::Findings;
 use failover::coverage::Coverage;
 use failover::probing::Continuity;
-use fwd::counters::{CounterSlots, ReleasedCounts, Snapshot};
+use fwd::counters::{CounterSlots, ReleasedCounts, Snapshot, TrunkBlock, VidSnapshot};
 use fwd::{Learner, Released};
 use fwd_worker::CaptureControl;
 use parking_lot::{Mutex, RwLock};
@@ -142,8 +142,10 @@ pub struct Observed {
     pub peers: Arc<Findings>,
     /// Records of this host's takeovers.
     pub convergence: Convergence,
-    /// Certificates of this host that have expired or soon will.
+    /// Certificates and tokens that have expired or soon will.
     pub expiring: Vec<Expiry>,
+    /// Members of whose MACs a limit of MAC sync has refused some.
+    pub incomplete_macs: Vec<Name>,
     /// Members whose wall clock is wrong.
     pub clock_skews: Vec<cluster::host::ClockSkew>,
     /// The error, if the remote API is configured but cannot be served.
@@ -408,6 +410,20 @@ impl Shared {
             total += &worker.counters.snapshot();
         }
         total
+    }
+
+    /// Returns the sum of the workers' counters for one VID of a trunk block, with those of the block's earlier trunks.
+    pub fn raw_vid_counts(&self, block: TrunkBlock, vid: VlanId) -> VidSnapshot {
+        let mut sum = VidSnapshot::default();
+        for worker in &self.workers {
+            sum += worker.counters.vid(block, vid);
+        }
+        sum
+    }
+
+    /// Returns the counts of one VID of the trunk that has `block`.
+    pub fn vid_counts(&self, block: TrunkBlock, vid: VlanId) -> VidSnapshot {
+        self.raw_vid_counts(block, vid).since(self.past_counts.lock().vid(block, vid))
     }
 
     /// Returns a snapshot of all counters, without querying any driver.

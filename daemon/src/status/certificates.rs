@@ -1,4 +1,4 @@
-//! Tracks expiring certificates and clock skew between members, for the conditions.
+//! Tracks expiring credentials, clock skew between members and the limits of MAC sync, for the conditions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,13 +9,15 @@ use crate::state::Shared;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Refreshes the expiring certificates and clock skews every second, until dropped.
+/// Refreshes the observations every second, until dropped.
 pub async fn watch(cluster: Cluster, shared: Arc<Shared>) {
     loop {
         let expiring = cluster.expiring();
         shared.observed.lock().expiring = expiring;
         let skews = cluster.clock_skews().into_iter().filter(ClockSkew::is_excessive).collect();
         shared.observed.lock().clock_skews = skews;
+        let incomplete_macs = cluster.incomplete_macs();
+        shared.observed.lock().incomplete_macs = incomplete_macs;
         tokio::time::sleep(INTERVAL).await;
     }
 }

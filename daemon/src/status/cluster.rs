@@ -75,12 +75,21 @@ pub(super) fn conditions(observed: &Observed, dead: &BTreeSet<&Name>, list: &mut
         add(Reason::ClockSkew, &format!("members/{}", skew.member), skew.to_string());
     }
     for expiry in &observed.expiring {
-        let reason = if expiry.is_expired {
-            Reason::CertificateExpired
-        } else {
-            Reason::CertificateExpiring
+        let ([soon, past], object) = match expiry.usage {
+            Some(usage) => (
+                [Reason::CertificateExpiring, Reason::CertificateExpired],
+                format!("certificates/{}", usage.word()),
+            ),
+            None => (
+                [Reason::TokenExpiring, Reason::TokenExpired],
+                format!("tokens/{}", expiry.subject),
+            ),
         };
-        add(reason, &format!("certificates/{}", expiry.usage.word()), expiry.message.clone());
+        add(if expiry.is_expired { past } else { soon }, &object, expiry.message.clone());
+    }
+    for member in &observed.incomplete_macs {
+        let message = format!("some MACs of {member} exceed the limits of MAC sync");
+        add(Reason::MacSyncIncomplete, &format!("members/{member}"), message);
     }
     if let Some(why) = &observed.api_error {
         add(Reason::ApiUnserved, HOST, why.clone());
@@ -264,8 +273,15 @@ mod tests {
             drained: vec![("gw-b".parse().unwrap(), "local:root".to_owned(), minute)],
         };
         let refused = Some((Revision(7), "too many bridges".to_owned()));
+        let expiry = |(usage, is_expired)| Expiry {
+            usage,
+            subject: "neutron".to_owned(),
+            is_expired,
+            message: String::new(),
+        };
         let expiring =
-            vec![Expiry { usage: Usage::PeerCa, is_expired: false, message: String::new() }];
+            [(Some(Usage::PeerCa), false), (None, false), (None, true)].map(expiry).into();
+        let incomplete_macs = vec!["cn-1".parse().unwrap()];
         let api_error = Some("no certificates".to_owned());
 
         let expected = [
@@ -274,6 +290,9 @@ mod tests {
             ("REVISION_REFUSED", "host"),
             ("DRAINED", "hosts/gw-b"),
             ("CERTIFICATE_EXPIRING", "certificates/peer-ca"),
+            ("TOKEN_EXPIRING", "tokens/neutron"),
+            ("TOKEN_EXPIRED", "tokens/neutron"),
+            ("MAC_SYNC_INCOMPLETE", "members/cn-1"),
             ("API_UNSERVED", "host"),
             ("CA_ROTATION", "host"),
             ("ON_TRIAL", "host"),
@@ -283,7 +302,14 @@ mod tests {
         ];
         let expected = expected.map(|(reason, object)| (reason, object.to_owned()));
         assert_eq!(
-            reasons(&Observed { refused, cluster, expiring, api_error, ..Observed::default() }),
+            reasons(&Observed {
+                refused,
+                cluster,
+                expiring,
+                incomplete_macs,
+                api_error,
+                ..Observed::default()
+            }),
             expected
         );
     }

@@ -75,6 +75,7 @@ pub struct CounterSlots {
     by_owner: SharedMap<Owner, PortSlot>,
     released: Vec<PortSlot>,
     trunks: BTreeMap<Name, TrunkBlock>,
+    released_blocks: Vec<TrunkBlock>,
     exhausted: bool,
 }
 
@@ -87,6 +88,7 @@ impl CounterSlots {
             by_owner: SharedMap::new(),
             released: Vec::new(),
             trunks: BTreeMap::new(),
+            released_blocks: Vec::new(),
             exhausted: false,
         }
     }
@@ -150,13 +152,24 @@ impl CounterSlots {
         if let Some(block) = self.trunks.get(name) {
             return *block;
         }
-        let next = u16::try_from(self.trunks.len() + 1).unwrap_or(u16::MAX);
-        if next > self.layout.trunks {
+        let next = TrunkBlock(u16::try_from(self.trunks.len() + 1).unwrap_or(u16::MAX));
+        let block = self.released_blocks.pop().unwrap_or(next);
+        if block.0 > self.layout.trunks {
             self.exhausted = true;
             return TrunkBlock::UNATTRIBUTED;
         }
-        self.trunks.insert(name.clone(), TrunkBlock(next));
-        TrunkBlock(next)
+        self.trunks.insert(name.clone(), block);
+        block
+    }
+
+    /// Like [`Self::release`], for the blocks of trunks. Frees none while half of the blocks are free.
+    pub fn release_trunks(&mut self, is_unused: impl Fn(&Name) -> bool) -> Vec<(Name, TrunkBlock)> {
+        if self.trunks.len() * 2 <= usize::from(self.layout.trunks) {
+            return Vec::new();
+        }
+        let released: Vec<_> = self.trunks.extract_if(.., |name, _| is_unused(name)).collect();
+        self.released_blocks.extend(released.iter().map(|(_, block)| *block));
+        released
     }
 
     /// Whether slots or trunk blocks have run out. A port without a slot is counted under [`PortSlot::UNATTRIBUTED`],
@@ -174,7 +187,7 @@ impl CounterSlots {
         self.by_owner.get(owner).copied()
     }
 
-    /// The block of a trunk, if it was ever in an image.
+    /// The block of a trunk, if it has one.
     pub fn find_trunk(&self, name: &Name) -> Option<TrunkBlock> {
         self.trunks.get(name).copied()
     }

@@ -102,6 +102,7 @@ impl From<&Token> for cluster::Token {
         Self {
             sha256: token.digest.0.to_vec().into(),
             name: token.name.clone(),
+            issue_ms: token.issued.map_or(0, ms),
             expire_ms: ms(token.expires),
             purpose: Some(purpose),
             scope: scope_message(&token.scope),
@@ -124,6 +125,7 @@ pub fn token(path: &str, token: &cluster::Token) -> Read<Token> {
         digest: TokenDigest(fixed_bytes(&at("sha256"), &token.sha256)?),
         name: token.name.clone(),
         purpose,
+        issued: (token.issue_ms != 0).then_some(WallTime(token.issue_ms)),
         expires: WallTime(token.expire_ms),
         scope: scope(&at("scope"), token.scope.as_ref())?,
     })

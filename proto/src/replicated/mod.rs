@@ -17,6 +17,7 @@ mod refusal;
 mod rotation;
 mod scope;
 mod state;
+mod stream;
 
 use prost::Message as _;
 
@@ -30,6 +31,7 @@ pub use members::{api_role, api_role_number, member, member_role, member_role_nu
 pub use record::{author, record, revision_record, timestamp};
 pub use scope::{scope, scope_message};
 pub use state::{site, state};
+pub use stream::{PackedProtobuf, read_state, write_common_state, write_state};
 
 use bridge_model::replicated::{Command, LogVersion, Replicated, WallTime};
 
@@ -91,7 +93,9 @@ pub fn decode_command(bytes: &[u8]) -> Read<Command> {
 
 /// Encodes a whole state. Equal states have equal bytes.
 pub fn encode_state(state: &Replicated) -> Vec<u8> {
-    cluster::State::from(state).encode_to_vec()
+    let mut bytes = Vec::new();
+    write_state(state, |piece| bytes.extend_from_slice(piece));
+    bytes
 }
 
 /// Decodes a state from `bytes`.
@@ -99,9 +103,7 @@ pub fn encode_state(state: &Replicated) -> Vec<u8> {
 /// # Errors
 /// The bytes are not a valid state, or a newer version wrote it.
 pub fn decode_state(bytes: &[u8]) -> Read<Replicated> {
-    let what = "state";
-    let message = cluster::State::decode(bytes);
-    state(what, &message.map_err(|source| DecodeError::Octets { what, source })?)
+    read_state(bytes)
 }
 
 /// Refuses data without a version, or from a newer one.

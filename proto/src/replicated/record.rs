@@ -44,29 +44,39 @@ const fn target(cause: Cause) -> Option<Revision> {
     }
 }
 
-impl From<&Record> for cluster::Record {
-    fn from(record: &Record) -> Self {
-        let cause = match record.cause {
-            Cause::Change => Wire::Change,
-            Cause::Rollback(_) => Wire::Rollback,
-            Cause::Expired(_) => Wire::Expired,
-            Cause::Reverted(_) => Wire::Reverted,
-            Cause::Restored => Wire::Restored,
-        };
-        let object = |change: &ObjectChange| cluster::record::Object {
+impl From<&ObjectChange> for cluster::record::Object {
+    fn from(change: &ObjectChange) -> Self {
+        Self {
             name: change.object.to_string(),
             before: change.before.as_ref().map(Into::into),
             after: change.after.as_ref().map(Into::into),
-        };
-        Self {
-            revision: record.revision.0,
-            at_ms: ms(record.at),
-            author: Some((&record.author).into()),
-            request_id: record.request.clone().unwrap_or_default(),
-            cause: cause.into(),
-            target: target(record.cause).map_or(0, |revision| revision.0),
-            objects: record.objects.iter().map(object).collect(),
         }
+    }
+}
+
+impl From<&Record> for cluster::Record {
+    fn from(record: &Record) -> Self {
+        let objects = record.objects.iter().map(|change| (&change).into()).collect();
+        Self { objects, ..without_objects(record) }
+    }
+}
+
+pub(super) fn without_objects(record: &Record) -> cluster::Record {
+    let cause = match record.cause {
+        Cause::Change => Wire::Change,
+        Cause::Rollback(_) => Wire::Rollback,
+        Cause::Expired(_) => Wire::Expired,
+        Cause::Reverted(_) => Wire::Reverted,
+        Cause::Restored => Wire::Restored,
+    };
+    cluster::Record {
+        revision: record.revision.0,
+        at_ms: ms(record.at),
+        author: Some((&record.author).into()),
+        request_id: record.request.clone().unwrap_or_default(),
+        cause: cause.into(),
+        target: target(record.cause).map_or(0, |revision| revision.0),
+        objects: Vec::new(),
     }
 }
 
@@ -93,11 +103,14 @@ pub fn record(path: &str, record: &cluster::Record) -> Read<Record> {
         author: scoped_author(&format!("{path}.author"), record.author.as_ref())?,
         request: optional_text(&record.request_id),
         cause,
-        objects: each(&format!("{path}.objects"), &record.objects, object_change)?,
+        objects: each(&format!("{path}.objects"), &record.objects, object_change)?.into(),
     })
 }
 
-fn object_change(path: &str, change: &cluster::record::Object) -> Result<ObjectChange, BadField> {
+pub(super) fn object_change(
+    path: &str,
+    change: &cluster::record::Object,
+) -> Result<ObjectChange, BadField> {
     let object = resource::stored_object(&format!("{path}.name"), &change.name)?;
     let side = |field: &str, side: Option<&v1::Resource>| {
         let path = format!("{path}.{field}");

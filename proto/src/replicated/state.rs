@@ -45,43 +45,48 @@ pub fn site(path: &str, site: &cluster::Site) -> Result<Topology, BadField> {
 
 impl From<&Replicated> for cluster::State {
     fn from(state: &Replicated) -> Self {
-        // A fallback revision stamp. It is never used, because the state has a stamp for every object.
-        let none = Stamp { created: Revision(0), changed: Revision(0) };
-        let stamp = |object: ObjectRef| {
-            let stamp = state.stamps.get(&object).unwrap_or(&none);
-            cluster::Stamp { created: stamp.created.0, changed: stamp.changed.0 }
-        };
-        let objects = state.topology.all_objects();
-        let trial = |trial: &PendingConfirm| cluster::Trial {
-            revision: trial.revision.0,
-            deadline_ms: ms(trial.deadline),
-        };
-        Self {
-            version: state.log_version.get(),
-            cluster_id: state.cluster.0.to_vec().into(),
-            revision: state.revision.0,
-            clock_ms: ms(state.clock),
-            rewound_index: state.rewound,
-            site: Some(cluster::Site { objects: objects.iter().map(Into::into).collect() }),
-            stamps: objects.iter().map(|object| stamp(object.reference())).collect(),
-            history: state.history.records().map(|record| (&**record).into()).collect(),
-            forgotten: state.history.oldest().0,
-            requests: state.requests.iter().map(Into::into).collect(),
-            trial: state.pending_confirm.as_ref().map(trial),
-            members: state.members.iter().map(Into::into).collect(),
-            further_addresses: state.further_addresses.iter().map(addresses_to_wire).collect(),
-            expelled: state.members.expelled().map(|id| id.0).collect(),
-            tokens: state.tokens.iter().map(Into::into).collect(),
-            confirmed: state.confirmed.map_or(0, |revision| revision.0),
-            rights: state.assignments.as_deref().map(Into::into),
-            drained: state.drained.iter().map(drained_to_wire).collect(),
-            drill: state.drill.as_ref().map(drill_to_wire),
-            stored_macs: macs::stored_to_wire(&state.stored_macs),
-            authorities: cas_to_wire(&state.ca_state),
-            preparing_drain: state.preparing_drain.map(|(member, _)| member.0),
-            preparing_drain_index: state.preparing_drain.map_or(0, |(_, index)| index),
-            drill_index: state.drill.as_ref().map_or(0, |drill| drill.index),
-        }
+        let history = state.history.records().map(|record| (&**record).into()).collect();
+        Self { history, ..without_history(state) }
+    }
+}
+
+pub(super) fn without_history(state: &Replicated) -> cluster::State {
+    // A fallback revision stamp. It is never used, because the state has a stamp for every object.
+    let none = Stamp { created: Revision(0), changed: Revision(0) };
+    let stamp = |object: ObjectRef| {
+        let stamp = state.stamps.get(&object).unwrap_or(&none);
+        cluster::Stamp { created: stamp.created.0, changed: stamp.changed.0 }
+    };
+    let objects = state.topology.all_objects();
+    let trial = |trial: &PendingConfirm| cluster::Trial {
+        revision: trial.revision.0,
+        deadline_ms: ms(trial.deadline),
+    };
+    cluster::State {
+        version: state.log_version.get(),
+        cluster_id: state.cluster.0.to_vec().into(),
+        revision: state.revision.0,
+        clock_ms: ms(state.clock),
+        rewound_index: state.rewound,
+        site: Some(cluster::Site { objects: objects.iter().map(Into::into).collect() }),
+        stamps: objects.iter().map(|object| stamp(object.reference())).collect(),
+        history: Vec::new(),
+        forgotten: state.history.oldest().0,
+        requests: state.requests.iter().map(Into::into).collect(),
+        trial: state.pending_confirm.as_ref().map(trial),
+        members: state.members.iter().map(Into::into).collect(),
+        further_addresses: state.further_addresses.iter().map(addresses_to_wire).collect(),
+        expelled: state.members.expelled().map(|id| id.0).collect(),
+        tokens: state.tokens.iter().map(Into::into).collect(),
+        confirmed: state.confirmed.map_or(0, |revision| revision.0),
+        rights: state.assignments.as_deref().map(Into::into),
+        drained: state.drained.iter().map(drained_to_wire).collect(),
+        drill: state.drill.as_ref().map(drill_to_wire),
+        stored_macs: macs::stored_to_wire(&state.stored_macs),
+        authorities: cas_to_wire(&state.ca_state),
+        preparing_drain: state.preparing_drain.map(|(member, _)| member.0),
+        preparing_drain_index: state.preparing_drain.map_or(0, |(_, index)| index),
+        drill_index: state.drill.as_ref().map_or(0, |drill| drill.index),
     }
 }
 

@@ -5,10 +5,13 @@ use std::sync::Arc;
 use bridge_model::replicated::{
     Action, Answer, Author, Cause, Changed, Etag, NodeId, PendingConfirm, Refusal, WallTime,
 };
-use bridge_model::replicated::{Command, MacBatch, Replicated};
+use bridge_model::replicated::{
+    ApiRole, Changes, Command, MacBatch, Object, ObjectChange, Purpose, Replicated, Scope, Token,
+    TokenDigest, Tokens,
+};
 use bridge_model::site as site_file;
-use bridge_model::topology::{Kind, ObjectRef};
-use bridge_model::types::Revision;
+use bridge_model::topology::{Bridge, GatewayBridge, Kind, ObjectRef};
+use bridge_model::types::{Revision, Vni};
 use proptest::prelude::*;
 use prost::Message as _;
 use proto::cluster;
@@ -29,6 +32,7 @@ proptest! {
     #[test]
     fn state_round_trips_with_a_deterministic_encoding(state in generate::state()) {
         let bytes = encode_state(&state);
+        prop_assert_eq!(&bytes, &cluster::State::from(&state).encode_to_vec());
         let again = decode_state(&bytes).unwrap();
         prop_assert_eq!(&again, &state);
         prop_assert_eq!(encode_state(&again), bytes);
@@ -320,14 +324,57 @@ fn each_site_error_becomes_one_field_violation() {
 }
 
 #[test]
-fn revision_record_has_author_cause_time_and_differences() {
-    let bridge = bridge_model::topology::Bridge::new("web".parse().unwrap());
-    let after = bridge_model::replicated::Object::Bridge(bridge);
-    let change = bridge_model::replicated::ObjectChange {
-        object: after.reference(),
-        before: None,
-        after: Some(after),
+fn packed_changes_are_found_on_both_sides_of_each_block_boundary() {
+    let change = |number: u32| {
+        let name = format!("b{number:03}").parse().unwrap();
+        let vni = Vni::new(number + 1).ok().filter(|_| number % 100 == 0);
+        let before = match number {
+            ..130 => Object::Bridge(Bridge { vni, ..Bridge::new(name) }),
+            _ => Object::GatewayBridge(GatewayBridge::new(name)),
+        };
+        ObjectChange { object: before.reference(), before: Some(before), after: None }
     };
+    let plain: Vec<_> = (0..200).map(change).collect();
+
+    let packed = Changes::packed(plain.clone(), &PackedProtobuf);
+
+    assert_eq!(packed.after(None).collect::<Vec<_>>(), plain);
+    for (index, change) in plain.iter().enumerate() {
+        assert_eq!(packed.get(&change.object).as_ref(), Some(change));
+        assert_eq!(packed.iter_from(index).next().as_ref(), Some(change));
+        assert_eq!(packed.after(Some(&change.object)).next().as_ref(), plain.get(index + 1));
+    }
+    assert_eq!(packed.get(&ObjectRef::new(Kind::Bridge, "b0635")), None);
+    assert_eq!(packed.of_kinds(&[Kind::GatewayBridge]).collect::<Vec<_>>(), plain[130..]);
+    let released = packed.released_vnis().iter().map(|(_, bridge)| bridge.as_str());
+    assert_eq!(released.collect::<Vec<_>>(), ["b000", "b100"]);
+}
+
+#[test]
+fn members_agree_on_the_common_state_although_one_has_dropped_a_tokens_issue_time() {
+    let [known, dropped] = [Some(WallTime(5)), None].map(|issued| {
+        let tokens = Tokens::new([Token {
+            digest: TokenDigest([1; 32]),
+            name: "robot".to_owned(),
+            purpose: Purpose::Api(ApiRole::Viewer),
+            issued,
+            expires: WallTime(9),
+            scope: Scope::default(),
+        }]);
+        let mut bytes = Vec::new();
+        write_common_state(&Replicated { tokens, ..Replicated::default() }, |it| {
+            bytes.extend_from_slice(it)
+        });
+        bytes
+    });
+    assert_eq!(known, dropped);
+}
+
+#[test]
+fn revision_record_has_author_cause_time_and_differences() {
+    let bridge = Bridge::new("web".parse().unwrap());
+    let after = Object::Bridge(bridge);
+    let change = ObjectChange { object: after.reference(), before: None, after: Some(after) };
     let author = Author::new("ann", "gw-a");
     let record = bridge_model::replicated::Record {
         revision: Revision(9),
@@ -335,7 +382,7 @@ fn revision_record_has_author_cause_time_and_differences() {
         author,
         request: Some("r1".into()),
         cause: Cause::Rollback(Revision(4)),
-        objects: vec![change],
+        objects: vec![change].into(),
     };
 
     let converted = revision_record(&record, Some(WallTime(2000)));

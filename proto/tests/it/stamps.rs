@@ -16,7 +16,11 @@ use crate::generate;
 const V1_FIELDS: &str = include_str!("v1_fields.txt");
 
 /// Newer fields that have no effect on the hashed state, so that an older member may drop them.
-const DROPPABLE: [&str; 2] = ["cluster.v1.Admit.supported_log_version", "cluster.v1.Change.macs"];
+const DROPPABLE: [&str; 3] = [
+    "cluster.v1.Admit.supported_log_version",
+    "cluster.v1.Change.macs",
+    "cluster.v1.Token.issue_ms",
+];
 
 /// Every message by its name, without the leading `sluice.`.
 static MESSAGES: LazyLock<BTreeMap<String, DescriptorProto>> = LazyLock::new(|| {

@@ -49,6 +49,8 @@ WITHOUT_SERIES = {"sluice_interface_speed_bytes", "sluice_tunnel_path_up", "slui
 # These need a control plane: see the parts evpn_alone and ovn_guide.
 WITHOUT_SERIES |= {f"sluice_fabric_{name}" for name in
                    ("state", "bgp_sessions", "vteps", "remote_macs", "active_macs", "local_macs", "routes")}
+# It takes millions of MACs to reach a limit of MAC sync.
+WITHOUT_SERIES |= {"sluice_mac_sync_refused_total"}
 
 
 @dataclass(frozen=True)
@@ -180,6 +182,7 @@ class Site:
         first.cli("cluster", "init")
         if timers.FAILOVER:
             first.apply(json.dumps({"failover": timers.FAILOVER}))
+        first.cli("cluster", "token", "--api", "viewer", "--name", "dashboard")
         self.witness.join(first.token("witness"))
         second.cli("cluster", "join", "-", "--timeout", "60s", text=first.token(), timeout=90)
         if not first.wait_voters(A, B, WITNESS, seconds=60):
@@ -238,6 +241,8 @@ def _holds(report: Report, prometheus: Prometheus, claim: str, query: str, expec
 def _healthy(report: Report, prometheus: Prometheus) -> None:
     _holds(report, prometheus, "both gateways and the witness are scraped, and each reaches three voters",
            "sluice_cluster_voters_reachable", {A: 3, B: 3, WITNESS: 3})
+    _holds(report, prometheus, "each watches the expiry of a new API token, and none warns",
+           'sluice_token_expiring{token="dashboard"}', {A: 0, B: 0, WITNESS: 0})
     _holds(report, prometheus, "the tunnels are up", "sluice_tunnel_up", {A: 1, B: 1})
     _holds(report, prometheus, "all members of the LAG are in use", "sluice_lag_members_active", {B: 3})
     _holds(report, prometheus, "both gateways have timed their compiles and their programming",

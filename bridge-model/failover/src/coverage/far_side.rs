@@ -84,13 +84,20 @@ impl<'a> Survey<'a> {
     /// For each bridge that had an external VTEP, the newest revision in the history that may have taken it away.
     fn losses(&self, state: &'a Replicated) -> BTreeMap<&'a Name, Revision> {
         let (site, mut losses) = (self.site, BTreeMap::new());
-        let is_selected = |vni| self.index.tunnels_of_vni(vni).next().is_some();
         for record in state.history.records() {
-            let mut add = |bridge: &'a Bridge| _ = losses.insert(&bridge.name, record.revision);
-            for before in record.objects.iter().filter_map(|change| change.before.as_ref()) {
+            for (vni, bridge) in record.objects.released_vnis() {
+                if self.index.tunnels_of_vni(*vni).next().is_some() {
+                    losses.insert(bridge, record.revision);
+                }
+            }
+            let mut add = |bridge: &Bridge| {
+                let name = site.bridges.get(&bridge.name).map(|bridge| &bridge.name);
+                losses.extend(name.map(|name| (name, record.revision)));
+            };
+            let changes = record.objects.of_kinds(&[Kind::Tunnel, Kind::TunnelZone]);
+            for before in changes.filter_map(|change| change.before) {
                 match before.bare() {
                     Object::Tunnel(tunnel) => site.bridges_of_tunnel(tunnel).for_each(&mut add),
-                    Object::Bridge(bridge) if bridge.vni.is_some_and(is_selected) => add(bridge),
                     Object::TunnelZone(zone) if self.has_gateway(zone) => {
                         let bridges = site.bridges.values();
                         bridges.filter(|bridge| self.has_vteps(zone, bridge)).for_each(&mut add);
@@ -109,11 +116,8 @@ pub(super) fn former_vnis(state: &Replicated) -> BTreeMap<Vni, Name> {
     if state.topology.tunnels.is_empty() {
         return former;
     }
-    for change in state.history.records().flat_map(|record| &record.objects) {
-        if let Some(Object::Bridge(Bridge { name, vni: Some(vni), .. })) =
-            change.before.as_ref().map(Object::bare)
-            && index.bridges_with_vni(*vni).next().is_none()
-        {
+    for (vni, name) in state.history.records().flat_map(|record| record.objects.released_vnis()) {
+        if index.bridges_with_vni(*vni).next().is_none() {
             former.insert(*vni, name.clone());
         }
     }

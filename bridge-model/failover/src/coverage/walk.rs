@@ -38,7 +38,7 @@ pub(super) fn in_service(state: &Replicated) -> InService {
         let oldest = uncarried.iter().map(|(_, created)| *created).min();
         let records = state.history.records().rev();
         for record in records.take_while(|record| oldest.is_some_and(|it| record.revision > it)) {
-            for change in &record.objects {
+            for change in record.objects.of_kinds(&[Kind::Trunk]) {
                 if let Some(Object::Trunk(trunk)) = change.before.as_ref().map(Object::bare)
                     && trunk.gateway_bridge == gateway.name
                     && is_in_use(trunk)

@@ -22,7 +22,7 @@ fn member(id: u64) -> Member {
 
 fn token(number: u8, purpose: Purpose) -> Token {
     let (digest, name) = (TokenDigest([number; 32]), number.to_string());
-    Token { digest, name, purpose, expires: WallTime(1), scope: Scope::default() }
+    Token { digest, name, purpose, issued: None, expires: WallTime(1), scope: Scope::default() }
 }
 
 fn start(new: u8) -> RotationStep {

@@ -28,6 +28,7 @@ fn token(secret: u8, purpose: Purpose) -> Token {
         digest,
         name: format!("t{secret}"),
         purpose,
+        issued: None,
         expires: WallTime(10_000),
         scope: Scope::default(),
     }
@@ -124,6 +125,8 @@ fn token_names_are_unique_and_used_to_revoke() {
     assert_eq!(cluster.apply(Action::Mint(first.clone())), Answer::Done);
     // A retry after a lost response succeeds.
     assert_eq!(cluster.apply(Action::Mint(first.clone())), Answer::Done);
+    let retried = Token { issued: Some(WallTime(1)), ..first.clone() };
+    assert_eq!(cluster.apply(Action::Mint(retried)), Answer::Done, "`issued` decides nothing");
     let same_name = Token { digest: TokenDigest([2; 32]), ..first.clone() };
     let same_secret = Token { name: "other".to_owned(), ..first };
     for token in [same_name, same_secret] {

@@ -134,7 +134,7 @@ impl Model {
                 self.sites.insert(state.revision, Topology::clone(&state.topology));
                 prop_assert_eq!(changed.record.revision, Revision(index));
                 let mut redone = Topology::clone(&before.topology);
-                for change in &changed.record.objects {
+                for change in changed.record.objects.iter() {
                     prop_assert_ne!(&change.before, &change.after);
                     prop_assert_eq!(&redone.object(&change.object), &change.before);
                     match change.after.clone() {
@@ -143,7 +143,9 @@ impl Model {
                     };
                 }
                 prop_assert_eq!(&redone, &*state.topology);
-                prop_assert!(changed.record.objects.is_sorted_by_key(|change| &change.object));
+                prop_assert!(
+                    changed.record.objects.iter().is_sorted_by_key(|change| change.object)
+                );
                 let differences = before.topology.diff(&state.topology);
                 prop_assert_eq!(changed.record.differences(), differences);
             }
@@ -208,8 +210,9 @@ impl Model {
         }
         // Each object's created and changed revisions match the history records.
         let mut stamps: BTreeMap<&ObjectRef, (Revision, Revision)> = BTreeMap::new();
-        for record in state.history.records() {
-            for change in &record.objects {
+        let records: Vec<_> = state.history.records().map(|it| (it, it.objects.to_vec())).collect();
+        for (record, changes) in &records {
+            for change in changes {
                 match (&change.before, &change.after) {
                     (_, None) => drop(stamps.remove(&change.object)),
                     (None, _) => {

@@ -3,7 +3,6 @@
 //! The state lives in memory; the disk holds a snapshot and the log after it. At start-up the
 //! snapshot is loaded, and openraft applies the entries committed since.
 
-use std::io::Cursor;
 use std::sync::Arc;
 
 use bridge_model::replicated::Replicated;
@@ -11,13 +10,13 @@ use openraft::storage::RaftStateMachine;
 use openraft::{
     EntryPayload, OptionalSend, RaftSnapshotBuilder, SnapshotMeta, StorageError, StorageIOError,
 };
-use prost::Message;
-use proto::cluster;
+use prost::bytes::Buf;
+use proto::replicated;
 use tokio::sync::watch;
 
-use crate::store::{Snapshot, Store, StoreError};
+use crate::store::{Compressed, Snapshot, Store, StoreError};
 use crate::types::convert::{Entry, LogId, Malformed, MembershipAt};
-use crate::types::{Applied, Payload, Peer, TypeConfig, codec};
+use crate::types::{Applied, Payload, Peer, SnapshotFile, TypeConfig, codec};
 
 /// The state after applying the log up to `index`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -57,8 +56,10 @@ impl StateMachine {
     /// The snapshot is malformed, or the store has failed.
     pub fn new(store: Store) -> Result<Self, StoreError> {
         let now = match store.snapshot()? {
-            Some(snapshot) => View::decode(&snapshot.data, snapshot.last, &snapshot.membership)
-                .map_err(|why| store.faults().of_malformed("the snapshot", why))?,
+            Some(snapshot) => {
+                View::decode(snapshot.data.reader(), snapshot.last, &snapshot.membership)
+                    .map_err(|why| store.faults().of_malformed("the snapshot", why))?
+            }
             None => View::default(),
         };
         let applied_state = watch::Sender::new(now.state_at());
@@ -85,13 +86,11 @@ impl StateMachine {
 
 impl View {
     fn decode(
-        data: &[u8],
+        data: impl Buf,
         applied: Option<LogId>,
         membership: &MembershipAt,
     ) -> Result<Self, Malformed> {
-        let state = cluster::State::decode(data)
-            .map_err(|why| Malformed::Invalid { what: "state", why: why.to_string() })?;
-        let state = codec::decode_state(&state)?;
+        let state = codec::decode_state(data)?;
         Ok(Self { state: Arc::new(state), applied, membership: membership.clone() })
     }
 
@@ -106,7 +105,7 @@ impl View {
         let answer = match entry.payload {
             EntryPayload::Blank => None,
             EntryPayload::Normal(Payload(command)) => {
-                Some(Arc::make_mut(&mut self.state).apply(index, &command))
+                Some(codec::apply(Arc::make_mut(&mut self.state), index, &command))
             }
             EntryPayload::Membership(membership) => {
                 self.membership = MembershipAt::new(Some(entry.log_id), membership);
@@ -117,21 +116,22 @@ impl View {
     }
 
     fn snapshot(&self) -> Snapshot {
-        let data = codec::encode_state(&self.state).encode_to_vec();
+        let mut data = Compressed::default();
+        replicated::write_state(&self.state, |piece| data.append(piece));
         // The log id is a valid snapshot id: it implies the same state on every member.
         let id = self.applied.map_or_else(|| "empty".to_owned(), |id| id.to_string());
         Snapshot { id, last: self.applied, membership: self.membership.clone(), data }
     }
 }
 
-fn to_openraft_snapshot(snapshot: &Snapshot) -> openraft::Snapshot<TypeConfig> {
+fn to_openraft_snapshot(snapshot: &Arc<Snapshot>) -> openraft::Snapshot<TypeConfig> {
     openraft::Snapshot {
         meta: SnapshotMeta {
             last_log_id: snapshot.last,
             last_membership: snapshot.membership.clone(),
             snapshot_id: snapshot.id.clone(),
         },
-        snapshot: Box::new(Cursor::new(snapshot.data.clone())),
+        snapshot: Box::new(SnapshotFile::of(Arc::clone(snapshot))),
     }
 }
 
@@ -172,28 +172,27 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Builder { store: self.store.clone(), view: self.now.clone() }
     }
 
-    async fn begin_receiving_snapshot(
-        &mut self,
-    ) -> Result<Box<Cursor<Vec<u8>>>, StorageError<u64>> {
-        Ok(Box::new(Cursor::new(Vec::new())))
+    async fn begin_receiving_snapshot(&mut self) -> Result<Box<SnapshotFile>, StorageError<u64>> {
+        Ok(Box::default())
     }
 
     async fn install_snapshot(
         &mut self,
         meta: &SnapshotMeta<u64, Peer>,
-        snapshot: Box<Cursor<Vec<u8>>>,
+        snapshot: Box<SnapshotFile>,
     ) -> Result<(), StorageError<u64>> {
         if meta.last_log_id < self.now.applied {
             // The state already includes this snapshot, and must never move backwards.
             return Ok(());
         }
         let signature = || Some(meta.signature());
-        let data = snapshot.into_inner();
         let (applied, membership) = (meta.last_log_id, meta.last_membership.clone());
-        let decoded = self
-            .store
-            .run_blocking(move || (View::decode(&data, applied, &membership), data))
-            .await;
+        let decode = move || {
+            let data = Compressed::from(snapshot.into_bytes().as_slice());
+            let now = View::decode(data.reader(), applied, &membership);
+            (now, data)
+        };
+        let decoded = self.store.run_blocking(decode).await;
         let decoded = decoded.and_then(|(now, data)| {
             let malformed = |why| self.store.faults().of_malformed("the leader's snapshot", why);
             Ok((now.map_err(malformed)?, data))

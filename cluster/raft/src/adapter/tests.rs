@@ -112,7 +112,8 @@ async fn state_is_published_and_restored_from_snapshot() {
     // A follower installs the snapshot, which is on disk when the call returns.
     let other = SimDisk::new();
     let mut follower = StateMachine::new(open(&other)).unwrap();
-    follower.install_snapshot(&snapshot.meta, snapshot.snapshot.clone()).await.unwrap();
+    let stored = again.get_current_snapshot().await.unwrap().unwrap();
+    follower.install_snapshot(&snapshot.meta, stored.snapshot).await.unwrap();
     assert_eq!(*follower.follow().borrow(), state);
     other.kill();
     drop(follower);
@@ -131,7 +132,8 @@ async fn malformed_snapshot_is_rejected_without_effect() {
     machine.apply([found(1)]).await.unwrap();
     let mut snapshot = machine.get_snapshot_builder().await.build_snapshot().await.unwrap();
     snapshot.meta.last_log_id = Some(LogId::new(CommittedLeaderId::new(1, 1), 9));
-    let garbage = Box::new(std::io::Cursor::new(vec![0xff; 40]));
+    let mut garbage = machine.begin_receiving_snapshot().await.unwrap();
+    tokio::io::AsyncWriteExt::write_all(&mut garbage, &[0xff; 40]).await.unwrap();
     assert!(machine.install_snapshot(&snapshot.meta, garbage).await.is_err());
     assert_eq!(machine.subscribe_applied().borrow().index, 1);
     let kept = machine.get_current_snapshot().await.unwrap().unwrap();

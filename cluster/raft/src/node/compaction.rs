@@ -7,11 +7,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::shared::Shared;
+use crate::store::LogSize;
 
 /// Minimum time between two checks. It also lets followers fetch a large entry before it is purged.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// This fraction of the log's allowance stays after a snapshot, for members that lag a little.
 const KEPT_FRACTION: usize = 8;
+
+/// Number of object changes that the log may hold, unless the site has more objects. It bounds the log's memory, and the
+/// time that a restart takes to apply it.
+const OBJECTS_MAX: usize = 20_000;
+/// The log may hold this fraction of a snapshot's length, however well the snapshot compresses.
+const SNAPSHOT_FRACTION: usize = 8;
 
 /// Purges the log after each snapshot, until the node stops. Some entries stay, for members that lag a little.
 pub(super) async fn by_count(shared: Arc<Shared>) {
@@ -27,8 +34,8 @@ pub(super) async fn by_count(shared: Arc<Shared>) {
     }
 }
 
-/// Compacts the log as entries are applied, until the node stops. The log may grow as large as the snapshot, so that
-/// snapshots at most double what is written.
+/// Compacts the log as entries are applied, until the node stops. The log may take as much memory as the snapshot, so
+/// that a large snapshot is written less often.
 pub(super) async fn by_size(shared: Arc<Shared>) {
     let mut applied = shared.applied_state.clone();
     loop {
@@ -41,11 +48,18 @@ pub(super) async fn by_size(shared: Arc<Shared>) {
 
 /// Takes a snapshot and purges the log, if that is too large. Returns `None` once the node has stopped.
 async fn compact(shared: &Shared) -> Option<()> {
-    let snapshot_len = shared.store.snapshot().ok()?.map_or(0, |snapshot| snapshot.data.len());
-    let allowance = snapshot_len.max(shared.timing.snapshot_after_bytes);
+    let of_snapshot =
+        shared.store.snapshot().ok()?.map_or(0, |snapshot| {
+            snapshot.data.memory().max(snapshot.data.len() / SNAPSHOT_FRACTION)
+        });
+    let bytes = of_snapshot.max(shared.timing.snapshot_after_bytes);
+    let objects = OBJECTS_MAX.max(shared.state().stamps.len());
     let applied = shared.applied();
-    let beyond = |bytes| shared.store.newest_entry_beyond(applied, bytes).ok();
-    let Some(purged) = beyond(allowance)?.and(beyond(allowance / KEPT_FRACTION)?) else {
+    let beyond = |fraction: usize| {
+        let limit = LogSize { bytes: bytes / fraction, objects: objects / fraction };
+        shared.store.newest_entry_beyond(applied, limit).ok()
+    };
+    let Some(purged) = beyond(1)?.and(beyond(KEPT_FRACTION)?) else {
         return Some(());
     };
     let mut metrics = shared.raft.metrics();

@@ -10,7 +10,6 @@ use bridge_model::replicated::{Action, Answer, Author, Command, NodeId, WallTime
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use openraft::EntryPayload;
-use prost::Message as _;
 use proto::cluster::{self, FetchRequest, FetchResponse, peer_request, peer_response};
 use proto::replicated;
 use tokio::time::Instant;
@@ -104,14 +103,14 @@ impl Diskless {
 /// Applies a fetch response to `known`. Returns `None` if it is malformed or has nothing new.
 fn apply_fetched(known: &StateAt, answer: FetchResponse) -> Option<StateAt> {
     if answer.state_index > known.index {
-        let state = codec::decode_state(&cluster::State::decode(answer.state).ok()?).ok()?;
+        let state = codec::decode_state(answer.state).ok()?;
         return Some(StateAt { index: answer.state_index, state: Arc::new(state) });
     }
     let mut next = known.clone();
     for entry in answer.entries {
         next.index = next.index.checked_add(1).filter(|due| *due == entry.index)?;
         if let EntryPayload::Normal(Payload(command)) = entry_from_proto(entry).ok()?.payload {
-            Arc::make_mut(&mut next.state).apply(next.index, &command);
+            codec::apply(Arc::make_mut(&mut next.state), next.index, &command);
         }
     }
     (next.index > known.index).then_some(next)
@@ -136,7 +135,7 @@ impl Shared {
         let applied = self.applied_state.borrow().clone();
         let encode = move || {
             let _permit = permit;
-            let state = codec::encode_state(&applied.state).encode_to_vec().into();
+            let state = replicated::encode_state(&applied.state).into();
             FetchResponse { entries: Vec::new(), state, state_index: applied.index }
         };
         self.store.run_blocking(encode).await

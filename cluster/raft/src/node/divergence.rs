@@ -10,7 +10,6 @@ use std::collections::BTreeMap;
 
 use bridge_model::replicated::{History, NodeId};
 use prost::Message as _;
-use proto::cluster;
 use tokio::time::Instant;
 
 use super::shared::Shared;
@@ -127,12 +126,29 @@ impl Shared {
     }
 }
 
+/// The fields of `sluice.cluster.v1.State` that [`find_missing_change`] needs. Decoding skips all others.
+#[derive(prost::Message)]
+struct Outline {
+    #[prost(message, repeated, tag = "7")]
+    history: Vec<RecordOutline>,
+    #[prost(uint64, tag = "8")]
+    forgotten: u64,
+}
+
+#[derive(prost::Message)]
+struct RecordOutline {
+    #[prost(uint64, tag = "1")]
+    revision: u64,
+    #[prost(uint64, tag = "2")]
+    at_ms: u64,
+}
+
 /// The index of the newest local site change up to `last_index`, if the snapshot's history covers that index but lacks
 /// the change. Changes are compared by revision and time, which are the same in all releases.
 fn find_missing_change(own: &History, snapshot: &[u8], last_index: u64) -> Option<u64> {
     let newest = own.records().rfind(|record| record.revision.0 <= last_index)?;
     // An undecodable snapshot is ignored here: the state machine reports that error.
-    let state = cluster::State::decode(snapshot).ok()?;
+    let state = Outline::decode(snapshot).ok()?;
     let (revision, at_ms) = (newest.revision.0, newest.at.0);
     let is_present =
         state.history.iter().any(|record| record.revision == revision && record.at_ms == at_ms);
@@ -145,6 +161,7 @@ mod tests {
 
     use bridge_model::replicated::{Author, Cause, Record, WallTime};
     use bridge_model::types::Revision;
+    use proto::cluster;
 
     use super::*;
 
@@ -156,7 +173,7 @@ mod tests {
             author: Author::default(),
             request: None,
             cause: Cause::Change,
-            objects: Vec::new(),
+            objects: Vec::new().into(),
         };
         let own = History::new([(5, 50), (7, 70)].iter().map(record).map(Arc::new), Revision(0));
         let check = |records: &[(u64, u64)], forgotten, last_index| {

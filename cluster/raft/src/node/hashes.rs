@@ -6,16 +6,15 @@ use std::time::Duration;
 
 use bridge_model::replicated::NodeId;
 use futures_util::future::join_all;
-use prost::Message as _;
 use proto::cluster::{HashRequest, HashResponse, peer_request, peer_response};
 use proto::failure::Failure;
+use proto::replicated::write_common_state;
 use sha2::{Digest as _, Sha256};
 use tokio::time::Instant;
 
 use super::Hashes;
 use super::shared::Shared;
 use crate::transport::Lane;
-use crate::types::codec::encode_state;
 
 /// Maximum number of attempts to catch all members at the same index while the state changes.
 const ATTEMPTS: usize = 5;
@@ -84,17 +83,16 @@ impl Shared {
         if !self.wait_until_applied(index, Instant::now() + limit).await {
             return Err(format!("it has not reached index {index} yet"));
         }
-        // The encoding is as large as the state, so run one at a time, off the async threads.
+        // Encoding the state is slow, so run one at a time, off the async threads.
         let busy = || "it is busy with other hash requests".to_owned();
         let permit = tokio::time::timeout(limit, Arc::clone(&self.encoding).lock_owned()).await;
         let permit = permit.map_err(|_| busy())?;
         let applied = self.applied_state.borrow().clone();
         let hashed = self.store.run_blocking(move || {
             let _permit = permit;
-            let mut state = encode_state(&applied.state);
-            // A member that runs an older release, or has run one, lacks the stored MACs.
-            state.stored_macs.clear();
-            (applied.index, Sha256::digest(state.encode_to_vec()).into())
+            let mut hash = Sha256::new();
+            write_common_state(&applied.state, |piece| hash.update(piece));
+            (applied.index, hash.finalize().into())
         });
         hashed.await.map_err(|why| why.to_string())
     }

@@ -11,18 +11,16 @@ use prost::Message;
 use proto::cluster;
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 
-use super::{Damage, Identity};
+use super::{Compressed, Damage, Identity, LogSize};
 use crate::types::convert::{
     Entry, LogId, MembershipAt, Vote, log_id_from_proto, log_id_to_proto, membership_from_proto,
     membership_to_proto, vote_from_proto, vote_to_proto,
 };
-use crate::types::entry::{entry_from_proto, entry_to_proto};
+use crate::types::entry::{entry_from_proto, entry_to_proto, object_count};
 use bridge_model::replicated::{ClusterId, NodeId};
 
 /// The version of the file format that this release writes.
 pub(super) const FORMAT: u32 = 1;
-/// Snapshots are stored in chunks of this many bytes. redb rounds a chunk and its header up to a power of two.
-const CHUNK_BYTES: usize = 64 * 1024 - 256;
 
 const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
@@ -43,7 +41,7 @@ pub(crate) struct Snapshot {
     pub(crate) last: Option<LogId>,
     pub(crate) membership: MembershipAt,
     /// The encoded state.
-    pub(crate) data: Vec<u8>,
+    pub(crate) data: Compressed,
 }
 
 /// One write operation.
@@ -63,11 +61,18 @@ pub(super) enum Op {
     Snapshot(std::sync::Arc<Snapshot>),
 }
 
-/// An entry and its encoded length.
+/// An entry and its size.
 #[derive(Clone, Debug)]
 pub(super) struct StoredEntry {
     pub(super) entry: Entry,
-    pub(super) bytes: usize,
+    pub(super) size: LogSize,
+}
+
+impl StoredEntry {
+    /// `bytes` is the encoded length.
+    pub(super) fn new(entry: Entry, bytes: usize) -> Self {
+        Self { size: LogSize { bytes, objects: object_count(&entry) }, entry }
+    }
 }
 
 /// The decoded contents of the store.
@@ -170,8 +175,7 @@ fn write_snapshot(
         data: prost::bytes::Bytes::new(),
         done: true,
     };
-    let chunks = snapshot.data.chunks(CHUNK_BYTES);
-    let values = std::iter::once(head.encode_to_vec()).chain(chunks.map(<[u8]>::to_vec));
+    let values = std::iter::once(head.encode_to_vec()).chain(snapshot.data.pieces());
     for (at, bytes) in (0_u64..).zip(values) {
         table.insert(at, seal_record(&at.to_be_bytes(), &bytes).as_slice())?;
     }
@@ -262,7 +266,7 @@ fn load_log(transaction: &redb::ReadTransaction, contents: &mut Contents) -> Res
             let says = entry.log_id.index;
             return Err(Damage::Found(format!("{what} says that it is {says}")));
         }
-        contents.entries.insert(index, StoredEntry { entry, bytes: bytes.len() });
+        contents.entries.insert(index, StoredEntry::new(entry, bytes.len()));
         due = Some(index.saturating_add(1));
     }
     Ok(())
@@ -271,7 +275,7 @@ fn load_log(transaction: &redb::ReadTransaction, contents: &mut Contents) -> Res
 fn load_snapshot(transaction: &redb::ReadTransaction) -> Result<Option<Snapshot>, Damage> {
     let table = transaction.open_table(SNAPSHOT).map_err(redb::Error::from)?;
     let mut head: Option<cluster::SnapshotRequest> = None;
-    let mut data = Vec::new();
+    let mut data = Compressed::default();
     for (due, item) in (0_u64..).zip(table.iter().map_err(redb::Error::from)?) {
         let (at, value) = item.map_err(redb::Error::from)?;
         if at.value() != due {
@@ -282,7 +286,7 @@ fn load_snapshot(transaction: &redb::ReadTransaction) -> Result<Option<Snapshot>
         if due == 0 {
             head = Some(decode(bytes, &what)?);
         } else {
-            data.extend_from_slice(bytes);
+            data.append(bytes);
         }
     }
     let Some(head) = head else { return Ok(None) };

@@ -11,6 +11,7 @@
 //! **Architecture invariant:** the store knows how entries are encoded, and not what they do.
 
 mod comparison;
+mod compressed;
 mod disk;
 mod fault;
 mod queue;
@@ -38,6 +39,7 @@ use tokio::sync::oneshot;
 use crate::types::convert::{Entry, LogId, Vote};
 
 pub(crate) use comparison::LeaderLog;
+pub(crate) use compressed::Compressed;
 pub(crate) use disk::Snapshot;
 use disk::{Contents, Op, StoredEntry};
 use fault::{Damage, Faults};
@@ -46,8 +48,8 @@ use sealed::Sealed;
 use unflushed::Unflushed;
 use writer::Writer;
 
-/// Size of redb's page cache.
-const CACHE_BYTES: usize = 16 * 1024 * 1024;
+/// Size of redb's page cache. The file is read only when it is opened.
+const CACHE_BYTES: usize = 4 * 1024 * 1024;
 /// Approximate size limit of one batch read. A batch has at least one entry.
 const READ_BYTES: usize = 1024 * 1024;
 
@@ -56,6 +58,15 @@ const READ_BYTES: usize = 1024 * 1024;
 pub struct Identity {
     pub cluster: ClusterId,
     pub node: NodeId,
+}
+
+/// The size of some log entries.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct LogSize {
+    /// The encoded length.
+    pub(crate) bytes: usize,
+    /// Number of objects that the entries write or remove.
+    pub(crate) objects: usize,
 }
 
 /// The thread on which blocking work runs.
@@ -285,24 +296,26 @@ impl Store {
         self.read(|memory| {
             let mut bytes = 0;
             let few = memory.entries.range(start..end.max(start)).take_while(|(index, kept)| {
-                bytes += kept.bytes;
+                bytes += kept.size.bytes;
                 **index == start || bytes <= READ_BYTES
             });
             few.map(|(_, kept)| kept.entry.clone()).collect()
         })
     }
 
-    /// Counts back from the entry `last`, and returns the index of the first one with which the entries exceed `bytes`.
+    /// Counts back from the entry `last`, and returns the index of the first one with which the entries exceed either
+    /// part of `limit`.
     pub(crate) fn newest_entry_beyond(
         &self,
         last: u64,
-        bytes: usize,
+        limit: LogSize,
     ) -> Result<Option<u64>, StoreError> {
         self.read(|memory| {
-            let mut sum = 0;
+            let mut sum = LogSize::default();
             memory.entries.range(..=last).rev().find_map(|(index, kept)| {
-                sum += kept.bytes;
-                (sum > bytes).then_some(*index)
+                sum.bytes += kept.size.bytes;
+                sum.objects += kept.size.objects;
+                (sum.bytes > limit.bytes || sum.objects > limit.objects).then_some(*index)
             })
         })
     }
@@ -319,7 +332,7 @@ impl Store {
         for entry in entries {
             let record = disk::encode_entry(&entry);
             let index = entry.log_id.index;
-            kept.push((index, StoredEntry { entry, bytes: record.len() }));
+            kept.push((index, StoredEntry::new(entry, record.len())));
             records.push((index, record));
         }
         self.read(|memory| {

@@ -43,7 +43,8 @@ fn append(store: &Store, entries: impl IntoIterator<Item = Entry>) -> Result<(),
 }
 
 fn snapshot(last: LogId, bytes: usize) -> Arc<Snapshot> {
-    let data = (0..bytes).map(|at| u8::try_from(at % 251).unwrap()).collect();
+    let data: Vec<u8> = (0..bytes).map(|at| u8::try_from(at % 251).unwrap()).collect();
+    let data = data.as_slice().into();
     let membership = MembershipAt::new(Some(id(1, 0)), membership(0));
     Arc::new(Snapshot { id: last.to_string(), last: Some(last), membership, data })
 }

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use bridge_model::replicated::{Action, Edit};
+use bridge_model::topology::Topology;
 use openraft::{CommittedLeaderId, EntryPayload};
 use proto::cluster::{self, entry::Payload as Content};
 
@@ -22,6 +24,21 @@ pub fn entry_to_proto(entry: &Entry) -> cluster::Entry {
         leader: entry.log_id.leader_id.node_id,
         index: entry.log_id.index,
         payload: Some(content),
+    }
+}
+
+/// Roughly the number of objects that an entry writes or removes. Each takes far more memory than its encoding.
+pub fn object_count(entry: &Entry) -> usize {
+    let EntryPayload::Normal(Payload(command)) = &entry.payload else { return 0 };
+    let of_site = |site: &Topology| {
+        let ports = site.vlan_links.len() + site.access_ports.len() + site.tunnels.len();
+        site.bridges.len() + ports + site.static_macs.len()
+    };
+    let of_edit = |edit: &Edit| if let Edit::Replace(site) = edit { of_site(site) } else { 1 };
+    match &command.action {
+        Action::Change(change) => change.edits.iter().map(of_edit).sum(),
+        Action::Restore(site) => of_site(site),
+        _ => 0,
     }
 }
 

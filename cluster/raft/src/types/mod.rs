@@ -1,7 +1,6 @@
 //! openraft's type configuration, and the encoding of its types on disk and between members.
 
 use std::fmt;
-use std::io::Cursor;
 use std::sync::Arc;
 
 use bridge_model::replicated::{Answer, Command};
@@ -9,6 +8,9 @@ use bridge_model::replicated::{Answer, Command};
 pub mod codec;
 pub mod convert;
 pub mod entry;
+mod snapshot_file;
+
+pub use snapshot_file::SnapshotFile;
 
 openraft::declare_raft_types!(
     /// The types with which Sluice instantiates openraft.
@@ -18,7 +20,7 @@ openraft::declare_raft_types!(
         NodeId = u64,
         Node = Peer,
         Entry = openraft::Entry<TypeConfig>,
-        SnapshotData = Cursor<Vec<u8>>,
+        SnapshotData = SnapshotFile,
         AsyncRuntime = openraft::TokioRuntime,
 );
 

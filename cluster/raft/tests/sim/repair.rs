@@ -118,8 +118,14 @@ pub(crate) async fn join(world: &Arc<World>, role: MemberRole) -> u64 {
     digest[..8].copy_from_slice(&member.id.0.to_le_bytes());
     let digest = TokenDigest(digest);
     let (name, purpose) = (format!("token-{}", member.id), Purpose::Join(role));
-    let token =
-        Token { digest, name, purpose, expires: WallTime(u64::MAX / 2), scope: Scope::default() };
+    let token = Token {
+        digest,
+        name,
+        purpose,
+        issued: None,
+        expires: WallTime(u64::MAX / 2),
+        scope: Scope::default(),
+    };
     propose_until_done(world, Action::Mint(token), &[Reason::ResourceExists]).await;
     let admit =
         Action::Admit { member: member.clone(), token: digest, supported: LogVersion::NEWEST };

@@ -35,6 +35,7 @@ fn kept(token: &token::ApiToken, name: &str, purpose: Purpose, expires: WallTime
         digest: token.secret.digest(),
         name: name.into(),
         purpose,
+        issued: None,
         expires,
         scope: Scope::default(),
     }
@@ -104,7 +105,8 @@ async fn client_certificate_grants_only_the_methods_of_its_role() {
 #[tokio::test]
 async fn request_without_credentials_gets_an_explanatory_error() {
     let site = Site::new(CLUSTER);
-    let authenticator = authenticator(state([]), None);
+    let clients = Arc::default();
+    let authenticator = authenticator(state([]), None).recording(Arc::clone(&clients));
     let address = serve(&site, &authenticator).await;
     let channel = channel(address, site.connector(None)).await;
 
@@ -113,7 +115,7 @@ async fn request_without_credentials_gets_an_explanatory_error() {
     let refused = Failure::from_status(&answer.unwrap_err()).unwrap();
     assert_eq!(refused.reason, ErrorReason::Unauthenticated);
     assert!(refused.message.contains("no client certificate and no token"), "{refused}");
-    assert_eq!(authenticator.refused(), 1);
+    assert_eq!(clients.refused(), 1);
 }
 
 #[tokio::test]

@@ -115,11 +115,11 @@ pub(super) async fn restore(
         return Err((&Refusal::RevisionMismatch { expected, actual: state.revision }).into());
     }
     let (_, record) = state.preview(&action, &author).map_err(|no| refused(&no))?;
+    let objects = record.objects.to_vec();
     if timeout.is_some() {
         // The preview has checked the owners by the rule for restores, which may create anybody's objects.
         author.force |= site.has_owners();
-        action =
-            Back { state: &state, author: &author, expected, timeout }.change(&record.objects)?;
+        action = Back { state: &state, author: &author, expected, timeout }.change(&objects)?;
     }
     let candidate = Candidate {
         intent: Intent::Restore,
@@ -134,7 +134,7 @@ pub(super) async fn restore(
     let scripts = vtep_script_note(&state.topology, &site).await?;
     let mut notes: Vec<String> = scripts.into_iter().chain(note).collect();
     if validate_only {
-        let change = (&*state, &*site, record.objects.as_slice());
+        let change = (&*state, &*site, objects.as_slice());
         notes.extend(notes_of_other_hosts(backend, change, Reach::Affected, &[]).await);
         let traffic = Some(budget.traffic(predict_traffic(backend, &**host, &state, &site).await?));
         let response = budget.restore_response(state.revision, &record.differences(), notes);

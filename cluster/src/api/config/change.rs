@@ -139,7 +139,7 @@ impl Plan {
         let owner = author.owner();
         let is_owned = owner.is_some() && record.objects.iter().all(|change| change.is_of(owner));
         let differences = record.differences();
-        Ok(Self { site, objects: record.objects, differences, is_owned })
+        Ok(Self { site, objects: record.objects.to_vec(), differences, is_owned })
     }
 }
 
@@ -355,11 +355,11 @@ impl Changer {
 fn outdated_note(state: &Replicated, answer: &Answer) -> Option<String> {
     let Answer::Changed(changed) = answer else { return None };
     let revision = Some(changed.record.revision).filter(|revision| *revision < state.revision)?;
-    let has_changed = |change: &&ObjectChange| {
+    let has_changed = |change: &ObjectChange| {
         let now = state.stamps.get(&change.object).map(|stamp| stamp.changed);
         now != change.after.is_some().then_some(revision)
     };
-    let object = &changed.record.objects.iter().find(has_changed)?.object;
+    let object = changed.record.objects.iter().find(has_changed)?.object;
     Some(format!(
         "this request id was already answered, at revision {revision}, and {object} has changed since: \
          to make the change again, use a new id"

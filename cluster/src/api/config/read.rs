@@ -4,7 +4,9 @@ use std::collections::HashMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use bridge_model::replicated::{Etag, HistoryTruncated, MemberRole, Record, Replicated, Stamp};
+use bridge_model::replicated::{
+    Changes, Etag, HistoryTruncated, MemberRole, Record, Replicated, Stamp,
+};
 use bridge_model::topology::{Filter, ObjectRef};
 use bridge_model::types::{Name, Revision};
 use prost::Message as _;
@@ -312,6 +314,6 @@ fn further_differences(
 fn summary(state: &Replicated, record: &Record) -> v1::RevisionRecord {
     let trial = state.pending_confirm.filter(|trial| trial.revision == record.revision);
     let (author, request) = (record.author.clone(), record.request.clone());
-    let bare = Record { author, request, objects: Vec::new(), ..*record };
+    let bare = Record { author, request, objects: Changes::default(), ..*record };
     replicated::revision_record(&bare, trial.map(|trial| trial.deadline))
 }

@@ -84,8 +84,7 @@ impl Back<'_> {
     }
 
     fn inverse(&self, record: &Record) -> Result<Action, Failure> {
-        let invert = |change: &ObjectChange| {
-            let ObjectChange { object, before, after } = change.clone();
+        let invert = |ObjectChange { object, before, after }| {
             if self.state.topology.object(&object) == after {
                 return Ok(ObjectChange { object, before: after, after: before });
             }
@@ -122,6 +121,6 @@ impl Back<'_> {
 
     fn preview(&self, action: &Action) -> Result<Vec<ObjectChange>, Failure> {
         let planned = self.state.preview(action, self.author);
-        planned.map(|(_, record)| record.objects).map_err(|no| Failure::from(&no))
+        planned.map(|(_, record)| record.objects.to_vec()).map_err(|no| Failure::from(&no))
     }
 }

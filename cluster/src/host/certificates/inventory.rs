@@ -1,10 +1,12 @@
-//! Lists the certificates that this host presents and trusts, and those that expire soon.
+//! Lists the certificates that this host presents and trusts, and the certificates and tokens that expire soon.
 
 use std::sync::Arc;
 
-use cluster_security::expiry::{self, ClientCertificates, Expiry, InUse, Renewal, Usage};
+use cluster_security::clients::Clients;
+use cluster_security::expiry::{self, Expiry, InUse, Renewal, Usage};
 use cluster_security::hexadecimal;
 use cluster_security::pki::{self, Root};
+use cluster_security::token_expiry::{self, Watched};
 use proto::v1;
 use rustls_pki_types::CertificateDer;
 
@@ -12,12 +14,16 @@ use crate::host::Cluster;
 use crate::host::state::Shared;
 
 impl Cluster {
-    /// The certificates of this host that have expired or soon will.
+    /// The certificates and tokens that have expired or soon will.
     pub fn expiring(&self) -> Vec<Expiry> {
         expiring(&self.shared)
     }
 
-    pub(crate) fn client_certificates(&self) -> Arc<ClientCertificates> {
+    pub(crate) fn watched_tokens(&self) -> Vec<Watched> {
+        watched_tokens(&self.shared)
+    }
+
+    pub(crate) fn clients(&self) -> Arc<Clients> {
         Arc::clone(&self.shared.remote_api.lock().clients)
     }
 
@@ -40,7 +46,18 @@ impl Cluster {
 
 pub(crate) fn expiring(shared: &Shared) -> Vec<Expiry> {
     let renewal = shared.trust().map_or(Renewal::ByOthers, |trust| trust.renewal());
-    expiry::warnings(&in_use(shared), &shared.options.name, renewal, (shared.options.wall)())
+    let now = (shared.options.wall)();
+    let mut all = expiry::warnings(&in_use(shared), &shared.options.name, renewal, now);
+    all.extend(watched_tokens(shared).into_iter().filter_map(|token| token.warning));
+    all
+}
+
+fn watched_tokens(shared: &Shared) -> Vec<Watched> {
+    let (state, now) = (shared.state(), (shared.options.wall)());
+    let role =
+        state.members.by_name(&shared.options.name).map_or(shared.options.role, |me| me.role);
+    let presented = shared.remote_api.lock().clients.tokens(now);
+    token_expiry::watched(&state.tokens, &presented, role, now)
 }
 
 /// Returns the certificates that the listeners use. They differ from the files if those were replaced by unusable ones.
@@ -68,7 +85,7 @@ fn in_use(shared: &Shared) -> Vec<InUse> {
     }
     all.extend(cas(Root::Client, &client_cas));
     let now = (shared.options.wall)();
-    all.extend(shared.remote_api.lock().clients.in_use(now));
+    all.extend(shared.remote_api.lock().clients.certificates(now));
     all
 }
 

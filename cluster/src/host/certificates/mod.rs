@@ -2,5 +2,6 @@
 
 mod api_server;
 mod inventory;
+mod reminders;
 pub(super) mod renewal;
 pub(super) mod rotation;

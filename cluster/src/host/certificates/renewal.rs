@@ -18,8 +18,8 @@ use proto::cluster::{
 };
 use proto::failure::Failure;
 use proto::v1::ErrorReason;
-use tokio::time::Instant;
 
+use super::reminders::Reminders;
 use super::{api_server, inventory};
 use crate::host::failures::{blocking, no_ca_keys, not_initialised};
 use crate::host::keys::Trust;
@@ -27,10 +27,6 @@ use crate::host::state::{Shared, others};
 
 /// Interval between certificate checks. They are also checked after each step of the clock.
 const INTERVAL: Duration = Duration::from_secs(60);
-
-/// Interval between log warnings about expiring certificates, needed because a witness has no `sluice status` to show
-/// them.
-const REMINDER: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Initial and maximum backoff after a failed renewal.
 const BACKOFF: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(60 * 60));
@@ -41,7 +37,7 @@ const ISSUE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Renews certificates as they become due, for as long as this node runs.
 pub(crate) async fn run(shared: Arc<Shared>, me: Identity, transport: Arc<dyn Transport>) {
     let mut pause = BACKOFF.0;
-    let mut next_reminder = Instant::now();
+    let mut reminders = Reminders::new((shared.options.wall)());
     loop {
         let steps = shared.time.steps();
         let member = renew_member(&shared, me, &*transport).await;
@@ -58,11 +54,9 @@ pub(crate) async fn run(shared: Arc<Shared>, me: Identity, transport: Arc<dyn Tr
                 wait
             }
         };
-        if Instant::now() >= next_reminder {
-            next_reminder += REMINDER;
-            for expiry in inventory::expiring(&shared) {
-                tracing::warn!("{}", expiry.message);
-            }
+        let (now, warnings) = ((shared.options.wall)(), inventory::expiring(&shared));
+        for line in reminders.due(now, warnings, &shared.state().tokens) {
+            tracing::warn!("{line}");
         }
         if tokio::time::timeout(wait, shared.time.stepped_since(steps)).await.is_ok() {
             pause = BACKOFF.0;

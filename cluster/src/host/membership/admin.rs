@@ -121,8 +121,10 @@ pub(crate) async fn create_token(
             (token.secret.digest(), token.text())
         }
     };
-    let expires = later((shared.options.wall)(), lifetime);
-    mint(shared, author, Token { digest, name: name.clone(), purpose, expires, scope }).await?;
+    let now = (shared.options.wall)();
+    let (issued, expires) = (Some(now), later(now, lifetime));
+    let token = Token { digest, name: name.clone(), purpose, issued, expires, scope };
+    mint(shared, author, token).await?;
     Ok(v1::CreateTokenResponse {
         token: text.to_string(),
         name,

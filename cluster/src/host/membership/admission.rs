@@ -292,6 +292,7 @@ mod tests {
             digest: TokenDigest([1; 32]),
             name: "t".into(),
             purpose,
+            issued: None,
             expires: WallTime(expires),
             scope: bridge_model::replicated::Scope::default(),
         }

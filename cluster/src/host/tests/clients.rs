@@ -221,6 +221,38 @@ async fn an_idle_watch_ends_when_its_token_or_certificate_expires() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn token_is_reported_before_its_end_and_afterwards_while_it_is_presented() {
+    const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+    let a = founder().await;
+    let remote = Remote::of(&a).await;
+    let channel = remote.channel(anonymous(&a).await);
+    let (used, _unused) = (token(&a, "robot").await, token(&a, "old").await);
+    let call = async || {
+        let request = with_bearer(&used, v1::WatchRequest::default());
+        GatewayConfigClient::new(channel.clone()).watch(request).await.is_ok()
+    };
+    let reported = || {
+        let tokens = a.cluster().expiring().into_iter().filter(|one| one.usage.is_none());
+        let mut tokens: Vec<_> =
+            tokens.map(|one| format!("{} {}", one.subject, one.is_expired)).collect();
+        tokens.sort();
+        tokens.join(", ")
+    };
+    assert!(call().await);
+    assert_eq!(reported(), "");
+
+    for (days, works, expected) in
+        [(300, true, "robot false"), (62, true, "old false, robot false"), (4, false, "robot true")]
+    {
+        a.clock.advance(days * DAY);
+        assert_eq!((call().await, reported().as_str()), (works, expected));
+    }
+    assert_eq!(a.cluster().clients().refused(), 1);
+    a.clock.advance(DAY);
+    assert_eq!(reported(), "");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn revoked_rest_watch_ends_with_an_error_in_the_stream_format() {
     let a = founder().await;
     let remote = Remote::of(&a).await;

@@ -11,7 +11,7 @@ use super::*;
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 fn expiring(host: &Host) -> Vec<Usage> {
-    host.cluster().expiring().iter().map(|expiry| expiry.usage).collect()
+    host.cluster().expiring().iter().filter_map(|expiry| expiry.usage).collect()
 }
 
 /// Stops `host` and gives it the certificate that it would have after two years offline. TLS uses the real clock, so
@@ -54,7 +54,7 @@ async fn operator_certificate_is_reported_before_and_after_expiry() {
     std::fs::copy(&theirs.key, &ours.key).unwrap();
     a.cluster().api_tls(API).unwrap();
     let reported =
-        || a.cluster().expiring().into_iter().find(|expiry| expiry.usage == Usage::Operator);
+        || a.cluster().expiring().into_iter().find(|expiry| expiry.usage == Some(Usage::Operator));
     assert_eq!(reported(), None);
 
     a.clock.advance(300 * DAY);

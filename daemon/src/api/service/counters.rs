@@ -12,7 +12,6 @@ use proto::v1;
 use proto::v1::gateway_counters_server::GatewayCounters;
 use tonic::{Request, Response, Status};
 
-use super::ports::vid_counts;
 use super::timestamp;
 use crate::state::cleared::{DriverBaseline, PortBaseline};
 use crate::state::interfaces::Interfaces;
@@ -127,6 +126,6 @@ fn resolve_owners(site: &SiteView, interfaces: &Interfaces, text: &str) -> Optio
 
 fn counted_vids(shared: &Shared, site: &SiteView, port: &Name) -> BTreeMap<VlanId, VidSnapshot> {
     let Some(block) = site.slots.find_trunk(port) else { return BTreeMap::new() };
-    let all = VlanId::all().map(|vid| (vid, vid_counts(shared, block, vid)));
+    let all = VlanId::all().map(|vid| (vid, shared.vid_counts(block, vid)));
     all.filter(|(_, counts)| *counts != VidSnapshot::default()).collect()
 }

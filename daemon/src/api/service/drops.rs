@@ -17,7 +17,6 @@ use proto::{field, v1};
 use wire::ethernet::{HEADER_LEN, Header};
 
 use super::counters::since_clear;
-use super::ports::vid_counts;
 use super::timestamp;
 use crate::state::tunnel_packet::Stray;
 use crate::state::{Observed, Shared, SiteView};
@@ -98,7 +97,7 @@ pub(super) fn unknown_vlans(
     let slot = site.slots.find(&Owner::Port(trunk.clone()));
     let count = |vid: VlanId| {
         let baseline = slot.map(|slot| shared.baselines.lock().vid(slot, vid));
-        let frames = vid_counts(shared, block, vid).since(baseline.unwrap_or_default()).unknown;
+        let frames = shared.vid_counts(block, vid).since(baseline.unwrap_or_default()).unknown;
         (frames > 0).then(|| v1::UnknownVlan {
             vid: vid.get().into(),
             frames,

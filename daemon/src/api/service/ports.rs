@@ -2,7 +2,7 @@
 
 use bridge_model::topology::Kind;
 use bridge_model::types::{InterfaceId, Name, VlanId};
-use fwd::counters::{Owner, PortSlot, PortSnapshot, Snapshot, Traffic, TrunkBlock, VidSnapshot};
+use fwd::counters::{Owner, PortSlot, PortSnapshot, Snapshot, Traffic};
 use proto::failure::Failure;
 use proto::{resource, v1};
 
@@ -58,21 +58,12 @@ pub(super) fn rates(observed: &Observed, slot: Option<PortSlot>) -> v1::Rates {
     }
 }
 
-/// Returns the counters of one VID of a trunk, summed over all workers since startup.
-pub(super) fn vid_counts(shared: &Shared, block: TrunkBlock, vid: VlanId) -> VidSnapshot {
-    let mut sum = VidSnapshot::default();
-    for worker in &shared.workers {
-        sum += worker.counters.vid(block, vid);
-    }
-    sum
-}
-
 fn vlans(shared: &Shared, site: &SiteView, port: &PortView) -> Vec<v1::VlanCounters> {
     let Some(block) = site.slots.find_trunk(&port.name) else { return Vec::new() };
     let slot = site.slots.find(&Owner::Port(port.name.clone()));
     let count = |vid: VlanId| {
         let baseline = slot.map(|slot| shared.baselines.lock().vid(slot, vid));
-        let sum = vid_counts(shared, block, vid).since(baseline.unwrap_or_default());
+        let sum = shared.vid_counts(block, vid).since(baseline.unwrap_or_default());
         let forwarding = port.forwarding.contains(vid);
         let is_shown = forwarding || sum.rx.frames > 0 || sum.tx.frames > 0;
         is_shown.then(|| v1::VlanCounters {

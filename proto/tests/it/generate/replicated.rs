@@ -92,6 +92,7 @@ fn token() -> BoxedStrategy<Token> {
             digest,
             name,
             purpose,
+            issued: Some(WallTime(expires.0 / 2)).filter(|issued| issued.0 % 2 == 1),
             expires,
             scope,
         })
@@ -301,7 +302,7 @@ fn record() -> BoxedStrategy<Record> {
             author,
             request,
             cause,
-            objects,
+            objects: objects.into(),
         })
         .boxed()
 }

@@ -76,6 +76,7 @@ fn token(spec: &Value, now_ms: u64) -> cluster::Token {
         expire_ms: now_ms + number::<u64>(&spec["lasts"]),
         purpose: Some(purpose),
         scope: None,
+        issue_ms: 0,
     }
 }
 

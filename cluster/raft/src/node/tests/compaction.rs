@@ -2,11 +2,15 @@
 
 use std::time::Duration;
 
-use bridge_model::replicated::{Action, MacBatch, MacPlace, MacPort, MemberRole, NodeId};
+use bridge_model::replicated::{
+    Action, Change, Edit, MacBatch, MacPlace, MacPort, MemberRole, NodeId, Object, Presence,
+};
+use bridge_model::topology::Bridge;
 use bridge_model::types::{IndividualMac, MacAddr};
 
 use super::net::{Lab, new_bridge};
 use crate::node::Timing;
+use crate::store::LogSize;
 
 /// A batch of 12 KB that stores the MACs of `round` in place of those of the round before.
 fn replace_macs(round: u64) -> Action {
@@ -33,8 +37,41 @@ async fn changing_macs_do_not_grow_the_log_of_any_member() {
     lab.wait_until_converged().await;
 
     for node in lab.nodes.values() {
-        let excess = node.shared.store.newest_entry_beyond(u64::MAX, 600 << 10).unwrap();
+        let limit = LogSize { bytes: 600 << 10, objects: usize::MAX };
+        let excess = node.shared.store.newest_entry_beyond(u64::MAX, limit).unwrap();
         assert_eq!((excess, node.state()), (None, lab.nodes[&1].state()));
+    }
+    lab.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn past_changes_take_little_memory_in_the_log_the_snapshot_and_the_history() {
+    const CHANGES: usize = 24_000;
+    let mut lab = Lab::with(Timing { snapshot_after_bytes: usize::MAX, ..Timing::default() }).await;
+    for round in 0..CHANGES / 1000 {
+        let edit = |number| {
+            let name = format!("network-{}-{number}", round / 2).parse().unwrap();
+            let bridge = Object::Bridge(Bridge::new(name));
+            match round % 2 {
+                0 => Edit::Put(bridge, Presence::Any),
+                _ => Edit::Remove { object: bridge.reference(), allow_missing: false },
+            }
+        };
+        let change = Change { edits: (0..1000).map(edit).collect(), ..Change::default() };
+        lab.write(Action::Change(change)).await.unwrap();
+    }
+    let is_purged = |lab: &Lab| (lab.nodes[&1].status().first_index > 20).then_some(());
+    lab.wait_until("the log is purged", is_purged).await;
+    let before = lab.nodes[&1].state();
+    lab.kill(1).await;
+    lab.start_node(1, None).await;
+    lab.wait_until_converged().await;
+
+    let node = &lab.nodes[&1];
+    assert!(node.state().history == before.history);
+    let snapshot = node.shared.store.snapshot().unwrap().unwrap();
+    for bytes in [before.history.memory(), node.state().history.memory(), snapshot.data.memory()] {
+        assert!(bytes < 30 * CHANGES, "{bytes}");
     }
     lab.stop().await;
 }

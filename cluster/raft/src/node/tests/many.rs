@@ -13,7 +13,8 @@ async fn add_hosts(lab: &mut Lab, count: u64) {
         let token = TokenDigest(Sha256::digest(number.to_be_bytes()).into());
         let (purpose, expires) = (Purpose::Join(MemberRole::Host), WallTime(u64::MAX / 2));
         let name = format!("host-{number}");
-        let minted = Token { digest: token, name, purpose, expires, scope: Scope::default() };
+        let minted =
+            Token { digest: token, name, purpose, issued: None, expires, scope: Scope::default() };
         lab.write(Action::Mint(minted)).await.unwrap();
         let (member, supported) = (member(2000 + number, MemberRole::Host), LogVersion::NEWEST);
         lab.write(Action::Admit { member, token, supported }).await.unwrap().index

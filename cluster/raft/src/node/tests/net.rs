@@ -237,7 +237,7 @@ impl Lab {
         let digest = TokenDigest([u8::try_from(self.named).unwrap(); 32]);
         let name = format!("token-{}", self.named);
         let (purpose, expires) = (Purpose::Join(role), WallTime(u64::MAX / 2));
-        let token = Token { digest, name, purpose, expires, scope: Scope::default() };
+        let token = Token { digest, name, purpose, issued: None, expires, scope: Scope::default() };
         self.write(Action::Mint(token)).await.unwrap();
         let admitted = member(1000 + self.named, role);
         let proposed =

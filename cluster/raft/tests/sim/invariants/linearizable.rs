@@ -48,7 +48,7 @@ fn evaluate(links: &Links, what: &Request) -> Verdict {
 
 /// Applies a history record to the links.
 fn replay(links: &mut Links, record: &Record) -> Result<(), String> {
-    for change in &record.objects {
+    for change in record.objects.iter() {
         let bridge = |object: &Option<Object>| match object {
             Some(Object::VlanLink(link)) => Some((link.key.vid.get(), link.bridge.to_string())),
             _ => None,

@@ -143,7 +143,8 @@ impl Cursor {
     fn follow(&self, records: &[Arc<Record>], sent: usize, batch: &mut Batch) -> Option<Position> {
         let mut skipped = sent;
         for record in records {
-            let changes = record.objects.iter().enumerate().skip(std::mem::take(&mut skipped));
+            let first = std::mem::take(&mut skipped);
+            let changes = (first..).zip(record.objects.iter_from(first));
             for (index, change) in changes.filter(|(_, change)| self.wants(&change.object)) {
                 let after = self.owned(change.after.as_ref());
                 if after.is_none() && self.owned(change.before.as_ref()).is_none() {
@@ -187,39 +188,38 @@ impl Cursor {
                 }
                 let resource = match version {
                     Version::Current(changed) => {
-                        let object = state.topology.object(name);
+                        let object = state.topology.object(&name);
                         self.owned(object.as_ref()).map(|object| tagged(object, changed))
                     }
                     // The object has changed since the listed revision, so any etag for this version is stale.
                     Version::Replaced(object) => {
-                        self.owned(object).map(|object| tagged(object, revision))
+                        self.owned(object.as_deref()).map(|object| tagged(object, revision))
                     }
                 };
                 if resource.is_some() {
                     batch.push(v1::WatchEvent { resource, ..resync.clone() });
                 }
-                after = Some(name.clone());
+                after = Some(name);
             }
         }
     }
 
     /// Returns the next objects after `after` that exist now or were changed by the `later` records.
-    fn versions<'a>(
+    fn versions(
         &self,
-        state: &'a Replicated,
+        state: &Replicated,
         after: Option<&ObjectRef>,
-        later: &'a [Arc<Record>],
-    ) -> BTreeMap<&'a ObjectRef, Version<'a>> {
+        later: &[Arc<Record>],
+    ) -> BTreeMap<ObjectRef, Version> {
         let range = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
         let stamps = state.stamps.range(range).filter(|(name, _)| self.wants(name));
-        let current = stamps.map(|(name, stamp)| (name, Version::Current(stamp.changed)));
+        let current = stamps.map(|(name, stamp)| (name.clone(), Version::Current(stamp.changed)));
         let mut versions: BTreeMap<_, _> = current.take(BATCH_EVENTS).collect();
         // Go from newest to oldest, so that the oldest record's `before` value wins.
         for record in later.iter().rev() {
-            let behind = record.objects.partition_point(|change| Some(&change.object) <= after);
-            let changes = record.objects.iter().skip(behind);
+            let changes = record.objects.after(after);
             for change in changes.filter(|change| self.wants(&change.object)).take(BATCH_EVENTS) {
-                versions.insert(&change.object, Version::Replaced(change.before.as_ref()));
+                versions.insert(change.object, Version::Replaced(change.before.map(Box::new)));
                 if versions.len() > BATCH_EVENTS {
                     versions.pop_last();
                 }
@@ -230,11 +230,11 @@ impl Cursor {
 }
 
 /// The source of an object's value at the revision of a listing.
-enum Version<'a> {
+enum Version {
     /// The value is in the current site, unchanged since the given revision.
     Current(Revision),
     /// The object has changed since, so its old value comes from the history. `None` if the object did not exist yet.
-    Replaced(Option<&'a Object>),
+    Replaced(Option<Box<Object>>),
 }
 
 fn tagged(object: &Object, changed: Revision) -> v1::Resource {
