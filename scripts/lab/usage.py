@@ -27,6 +27,14 @@ def _threads(pids: Sequence[int]) -> dict[pathlib.Path, tuple[str, int, int]]:
     return threads
 
 
+def cpu_seconds(pid: int) -> dict[str, float]:
+    """The CPU time that the living threads of a process have used, by thread name."""
+    seconds: dict[str, float] = collections.defaultdict(float)
+    for name, nanoseconds, _ in _threads([pid]).values():
+        seconds[name] += nanoseconds / 1e9
+    return seconds
+
+
 def measure(groups: Sequence[Sequence[int]], seconds: float) -> list[Usage]:
     """Watches groups of processes during the same time. A thread that ends meanwhile is not counted."""
     began, before = time.monotonic(), [_threads(pids) for pids in groups]
