@@ -8,7 +8,7 @@ use crate::checks::{Verdict, no_frame_arrives_twice, no_two_hosts_forward_one_vl
 use crate::classes::run_seeds;
 use crate::cluster::ORIGINAL;
 use crate::faults::{Class, Fault, Kind, Plan};
-use crate::site::WITNESS;
+use crate::site::{Layout, WITNESS};
 use crate::support::Random;
 use crate::world::World;
 
@@ -46,6 +46,10 @@ pub(crate) fn write_faults(plan: &mut Plan, seed: u64, random: &mut Random) {
     let timers = Failover::new(Duration::from_millis(25), 4).unwrap();
     let end = kind.map(|_| begin + plan.scaled(random.pick(&[400, 1000, 4000])));
     let host = if hits_witness { WITNESS } else { one };
+    if hits_witness {
+        // In a trio the third voter is a gateway.
+        plan.layout = Layout::Pair;
+    }
     plan.faults.push(Fault { kind: kind.unwrap_or(Kind::Retime(timers)), host, begin, end });
     let quick = random.pick(&[None, None, Some(0), Some(1)]);
     for host in plan.layout.gateways().filter(|host| Some(*host) != quick) {
