@@ -32,6 +32,8 @@ _PATIENCE = 180.0
 _SWITCHOVER_SECONDS = 7.0
 # The share of a CPU below which a control thread is at rest.
 _CALM_RATE = 0.03
+# A cost of fewer seconds is lost in the variation of the idle use.
+_RESOLUTION = 0.02
 _FRAMES_PER_SECOND = 4000
 _ETHERTYPE = b"\x88\xb5"
 
@@ -128,6 +130,13 @@ class LargePair(Pair):
                 return
         raise LabError(f"the gateways do not learn {self.size.macs} MACs")
 
+    def settle(self) -> bool:
+        """Unlike a small pair, it does not list its peers, each of which names all bridges."""
+        for gateway in self.gateways.values():
+            gateway.wait_programmed(int(_PATIENCE))
+        self.wait_redundant()
+        return True
+
     def wait_redundant(self) -> None:
         if not wait_until(self.is_redundant, _PATIENCE, 1):
             raise LabError(f"the pair is not redundant: {[one.conditions() for one in self.gateways.values()]}")
@@ -171,7 +180,7 @@ def _cost(gateways: Sequence[Gateway], idle_rate: float, action: Callable[[], ob
     action()
     time.sleep(seconds)
     _wait_compiled(gateways)
-    return _cpu(gateways) - before - idle_rate * (time.monotonic() - began)
+    return max(0.0, _cpu(gateways) - before - idle_rate * (time.monotonic() - began))
 
 
 def _drain(gateway: Gateway) -> None:
@@ -218,7 +227,6 @@ def measure(size: Size) -> Costs:
     with LargePair(size) as pair:
         vxlan = pair.add_vteps()
         pair.form()
-        pair.wait_redundant()
         forwarder, backup = both = list(pair.gateways.values())
         # These come before the MACs, so that they include no announcements.
         change, assignment = _change(both), _assignment(pair)
@@ -254,7 +262,7 @@ def main() -> None:
               f"| {cost.assignment:.2f} s | {cost.takeover:.2f} s | {cost.memory:.0f} MiB |", flush=True)
     for small, cost in costs.items():
         if large := costs.get(dataclasses.replace(small, vteps=small.vteps * 10)):
-            ratio = large.assignment / cost.assignment
+            ratio = large.assignment / max(cost.assignment, _RESOLUTION)
             print(f"\nAt {small.vlans} VLANs a new assignment costs {ratio:.1f} times as much with ten times the VTEPs.")
             if ratio > MAX_RATIO:
                 raise LabError(f"that is more than {MAX_RATIO} times")
