@@ -8,7 +8,6 @@ mod mlag;
 mod queries;
 mod queue;
 mod recent;
-mod rounds;
 mod static_moves;
 pub mod strays;
 mod targets;
@@ -25,12 +24,12 @@ pub use self::mlag::{MlagSiblings, Service};
 pub use self::queries::Queries;
 pub use self::queue::Rarp;
 pub use self::recent::{MacSide, RecentMac, RecentMacs};
-pub(crate) use self::rounds::Schedule;
-pub use self::rounds::{Round, RoundId, Scope};
 pub use self::static_moves::StaticMoves;
 pub use self::strays::{Sender, Stray};
 pub use self::targets::{KnownMac, KnownMacs, Place};
 pub use self::trunk_moves::{TrunkMoves, TrunkVids};
+use crate::rounds::Schedule;
+pub use crate::rounds::{Round, RoundId, Scope};
 
 /// A site together with the tables compiled from it.
 #[derive(Clone, Copy, Debug)]

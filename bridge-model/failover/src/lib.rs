@@ -42,6 +42,7 @@ pub mod paths;
 pub mod probing;
 pub mod readiness;
 pub mod rebalance;
+mod rounds;
 pub mod spof;
 pub mod standby_trunk;
 mod switch_port;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bridge_model::types::Name;
 
 use super::{Action, Gateway, Host};
-use crate::announce::{Round, RoundId, Schedule, Scope};
+use crate::rounds::{Round, RoundId, Schedule, Scope};
 use crate::timing::Timing;
 use crate::vids::{self, Vids};
 

@@ -36,12 +36,12 @@ use bridge_model::compile::{FailedOver, LeaseId, Leases};
 use bridge_model::replicated::NodeId;
 use bridge_model::types::{Epoch, Name};
 
-use crate::announce::{Round, RoundId};
 use crate::claims::{Claims, Run, Setting};
 use crate::comparison::Moves;
 use crate::host::{Faults, Host};
 use crate::lease::{Readiness, Succession};
 use crate::member::{Order, Overview, Report};
+use crate::rounds::{Round, RoundId};
 use crate::switchover::Unforwarded;
 use crate::timing::Timing;
 use crate::vids::Vids;

@@ -45,7 +45,7 @@ const FWD: Layers = &[
 
 const FAILOVER: Layers = &[
     &["host", "lap", "onsets", "switch_port", "timing", "vids"],
-    &["heartbeat", "switchover"],
+    &["heartbeat", "rounds", "switchover"],
     // One layer, because the lease thread owns all three.
     &["lease", "member", "paths"],
     &["assignment", "claims"],

@@ -1,7 +1,7 @@
 //! The series of announcements (redundancy rule 6).
 
 use super::*;
-use crate::announce::Scope;
+use crate::rounds::Scope;
 
 const HOUR: Duration = Duration::from_secs(3600);
 
