@@ -435,7 +435,7 @@ conditions! {
     ReceiveMissed = "RECEIVE_MISSED", Warning,
         meaning: "A driver lost frames because its worker was too slow.",
         effect: "The frames were lost before the gateway saw them, so no drop reason counts them.",
-        remedy: "Give the workers more CPUs (`cores` in the node file), or find what else runs on their CPUs. A single af_packet interface uses only one worker.";
+        remedy: "Give the workers more CPUs (`cores` in the node file), or find what else runs on their CPUs. A single `af_packet` interface uses only one worker.";
     ReceiveErrors = "RECEIVE_ERRORS", Warning,
         meaning: "A NIC receives frames that are damaged or longer than its MTU.",
         effect: "The NIC drops these frames, so no drop reason counts them.",

@@ -166,7 +166,7 @@ impl Own {
             // Only a frame can have moved it from where this host announces it.
             Some(own) if own.port != port => self.learned(names, records, now, key, port),
             None if !is_disputed => {
-                self.announce(names, records, now, record, port, Version::LOWEST)
+                self.announce(names, records, now, record, port, Version::LOWEST);
             }
             Some(_) | None => {}
         }

@@ -327,7 +327,7 @@ fn each_site_error_becomes_one_field_violation() {
 fn packed_changes_are_found_on_both_sides_of_each_block_boundary() {
     let change = |number: u32| {
         let name = format!("b{number:03}").parse().unwrap();
-        let vni = Vni::new(number + 1).ok().filter(|_| number % 100 == 0);
+        let vni = Vni::new(number + 1).ok().filter(|_| number.is_multiple_of(100));
         let before = match number {
             ..130 => Object::Bridge(Bridge { vni, ..Bridge::new(name) }),
             _ => Object::GatewayBridge(GatewayBridge::new(name)),
@@ -363,7 +363,7 @@ fn members_agree_on_the_common_state_although_one_has_dropped_a_tokens_issue_tim
         }]);
         let mut bytes = Vec::new();
         write_common_state(&Replicated { tokens, ..Replicated::default() }, |it| {
-            bytes.extend_from_slice(it)
+            bytes.extend_from_slice(it);
         });
         bytes
     });

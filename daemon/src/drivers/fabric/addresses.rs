@@ -50,7 +50,9 @@ impl AddressSync {
         if !renumbered.is_empty() {
             let vnis: BTreeSet<&Vni> = renumbered.values().collect();
             fabric.remove_addresses(|vni| vnis.contains(&vni));
-            renumbered.keys().for_each(|fid| watch.forget_routes(*fid));
+            for fid in renumbered.keys() {
+                watch.forget_routes(*fid);
+            }
         }
         for bridge in new.bridges.values() {
             let before = old.of_fid(bridge.fid);
@@ -116,7 +118,7 @@ impl AddressSync {
             match step {
                 Step::Ask(port, ip, mac) => frames.push((port, refresh::request(ip, mac))),
                 Step::Greet(tunnel) if ports.is_gateway => {
-                    frames.push((tunnel, refresh::greeting()))
+                    frames.push((tunnel, refresh::greeting()));
                 }
                 Step::Greet(_) => {}
                 Step::Route(Key { fid, ip }, owner) => {
