@@ -346,6 +346,22 @@ impl Registry {
         self.purge_if_no_peers();
     }
 
+    /// Withdraws every MAC in learning domains that this host no longer has.
+    pub fn domains_gone(&mut self, now: Duration, domains: &[MacDomain]) {
+        let ids: BTreeSet<u32> = domains.iter().map(|domain| self.domain(domain).0).collect();
+        let bridges = ids.iter().map(|id| self.names.bridge_of(*id));
+        if self.own.tally(bridges, true).count == 0 {
+            return;
+        }
+        let records = &self.records;
+        let own = records.of_owner(records::OWN, |one| ids.contains(&records.key_of(one).domain()));
+        let own: Vec<u32> = own.into_iter().map(|id| records.announcement(id).record).collect();
+        for record in own {
+            self.own.gone(&self.names, &mut self.records, now, record);
+        }
+        self.purge_if_no_peers();
+    }
+
     fn purge_if_no_peers(&mut self) {
         if self.peers.is_empty() {
             self.purge_tombstones();

@@ -13,7 +13,7 @@ use parking_lot::MutexGuard;
 
 use super::comparison::Comparison;
 use super::ports::{UsedPorts, has_gained_segment};
-use super::routes::{Route, Routes};
+use super::routes::{Route, Routes, has_toggled_vni, removed_domains};
 use super::withdrawals::{HeldWithdrawals, Withdrawal};
 use super::{Exchange, JOURNAL};
 use crate::state::Shared;
@@ -182,6 +182,11 @@ impl<E: Exchange> MacSync<E> {
         self.has_inherited_macs |= has_gained_segment(self.routes.site(), &site)
             || self.routes.lacks_gateway(&site, &self.hosts);
         let gone = self.ports.follow(&site);
+        let removed = removed_domains(self.routes.site(), &site);
+        if has_toggled_vni(self.routes.site(), &site) {
+            self.comparison = Some(Comparison::default());
+        }
+        let now = self.exchange.now();
         let hosts = self.hosts.clone();
         let mut replay = std::mem::take(&mut self.unresolved);
         if !is_same {
@@ -192,6 +197,7 @@ impl<E: Exchange> MacSync<E> {
                 let port_id = registry.port(&port);
                 registry.port_gone(port_id);
             }
+            registry.domains_gone(now, &removed);
             if !is_same {
                 replay.append(&mut routes.follow(site, hosts, registry));
             }
@@ -370,7 +376,7 @@ fn announce(registry: &mut Registry, routes: &mut Routes, now: Duration, changes
             }
             Route::Vtep(domain_id, port_id) => registry.holds(now, domain_id, change.mac, port_id),
             Route::Elsewhere(domain_id) if change.is_news => {
-                registry.left(now, domain_id, change.mac)
+                registry.left(now, domain_id, change.mac);
             }
             Route::Elsewhere(domain_id) => registry.gone(now, domain_id, change.mac),
             Route::External(domain_id) => registry.learned_externally(now, domain_id, change.mac),

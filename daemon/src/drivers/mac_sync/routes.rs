@@ -84,6 +84,31 @@ fn changed_bridges<'a>(old: &'a SiteView, new: &'a SiteView) -> BTreeSet<&'a Nam
     tables.filter_map(|table| table?.owner.as_ref()).chain(linked).chain(edited).collect()
 }
 
+/// Returns the name under which other hosts know a learning domain, or `None` if it is not shared with them.
+fn shared_domain(site: &SiteView, fid: Fid) -> Option<MacDomain> {
+    let (bridge, payload_vid) = match site.numbering.domain_of(fid)? {
+        (Domain::Bridge(bridge), _) => (bridge, None),
+        (Domain::Transparent(bridge), payload_vid) => (bridge, payload_vid),
+        (Domain::Transit(..), _) => return None,
+    };
+    site.topology.bridges.get(bridge)?.vni?;
+    Some(MacDomain { bridge: bridge.clone(), payload_vid })
+}
+
+/// Returns the shared domains that have left the tables. The journal names their MACs by fids that no longer resolve.
+pub(super) fn removed_domains(old: &SiteView, new: &SiteView) -> Vec<MacDomain> {
+    let fids = new.tables.fids.changed(&old.tables.fids);
+    let removed =
+        |fid| shared_domain(old, fid).filter(|it| shared_domain(new, fid).as_ref() != Some(it));
+    fids.filter_map(|index| removed(Fid(index.try_into().ok()?))).collect()
+}
+
+/// Whether a bridge has got or lost a VNI, which decides whether the MACs that it already has are announced.
+pub(super) fn has_toggled_vni(old: &SiteView, new: &SiteView) -> bool {
+    let mut edits = old.topology.bridges.diff(&new.topology.bridges).into_iter();
+    edits.any(|(_, old, new)| old.zip(new).is_some_and(|(a, b)| a.vni.is_some() != b.vni.is_some()))
+}
+
 impl Routes {
     pub(super) fn new(site: Arc<SiteView>, hosts: Members) -> Self {
         Self {
@@ -178,13 +203,7 @@ impl Routes {
     /// Resolves a learning domain to registry IDs. Returns `None` if it is not shared with other hosts.
     fn resolve_fid(&self, fid: Fid, registry: &mut Registry) -> Option<Outward> {
         let site = &self.site;
-        let (domain, payload_vid) = site.numbering.domain_of(fid)?;
-        let (bridge, payload_vid) = match domain {
-            Domain::Bridge(bridge) => (bridge, None),
-            Domain::Transparent(bridge) => (bridge, payload_vid),
-            Domain::Transit(..) => return None,
-        };
-        site.topology.bridges.get(bridge)?.vni?;
+        let domain = shared_domain(site, fid)?;
         let table = site.tables.fids.get(fid.index())?;
         let ports = table.bridge_ports.iter().map(|bridge_port| match &bridge_port.route {
             BridgePortRoute::Port { port, .. } => {
@@ -202,8 +221,7 @@ impl Routes {
             BridgePortRoute::Retired | BridgePortRoute::Tunnel { .. } => None,
         });
         let ports = ports.collect();
-        let domain_id = registry.domain(&MacDomain { bridge: bridge.clone(), payload_vid });
-        Some(Outward { domain_id, ports })
+        Some(Outward { domain_id: registry.domain(&domain), ports })
     }
 
     /// Returns the MAC table IDs for the MACs that `owner` announces in a registry domain.

@@ -326,6 +326,30 @@ fn disabling_a_port_withdraws_its_macs_before_the_sweep() {
 }
 
 #[test]
+fn moving_a_bridges_last_port_to_another_bridge_withdraws_its_macs() {
+    let mut world = World::new(SITE);
+    world.learn("blue", "p1", 0x0200_0000_0001);
+    world.settle();
+    for text in [&SITE.replace("p1, bridge: blue", "p1, bridge: own"), SITE] {
+        world.reconfigure(text);
+        world.settle();
+        assert_eq!((world.announced(), world.at(0x0200_0000_0001)), (0, None));
+    }
+}
+
+#[test]
+fn macs_in_the_table_are_announced_while_their_bridge_has_a_vni() {
+    let mut world = World::new(SITE);
+    world.learn("own", "p2", 0x0200_0000_0002);
+    world.settle();
+    for (text, announced) in [(&*SITE.replace("name: own", "name: own, vni: 5002"), 1), (SITE, 0)] {
+        world.reconfigure(text);
+        world.settle();
+        assert_eq!(world.announced(), announced);
+    }
+}
+
+#[test]
 fn replacing_the_registry_resyncs_macs_in_both_directions() {
     let mut world = World::new(SITE);
     world.learn("blue", "p1", 0x0200_0000_0001);
