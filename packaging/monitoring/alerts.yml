@@ -125,7 +125,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "A client of {{ $labels.host }} uses the expired API token {{ $labels.token }}"
-          description: "Its requests fail. Give it a new token, and revoke this one."
+          description: "Its requests fail. Give it a new token."
           commands: |
             sluice cluster tokens
 

@@ -126,7 +126,7 @@ conditions! {
     TokenExpired = "TOKEN_EXPIRED", Error,
         meaning: "A client has presented an API token to this host in the last hour, and that token has expired.",
         effect: "The client's requests fail.",
-        remedy: "Give the client a new token (`sluice cluster token --api ROLE`), and revoke the old one (`sluice cluster revoke-token NAME`).",
+        remedy: "Give the client a new token (`sluice cluster token --api ROLE`).",
         details: "If the date is not in the past, check the clock of this host. See docs/operate/security.md.";
     ForwarderConflict = "FORWARDER_CONFLICT", Error,
         meaning: "A gateway that is not in step with this cluster wants to forward the same VLANs.",

@@ -86,6 +86,11 @@ impl Tokens {
         self.tokens.values()
     }
 
+    /// The token with this digest, even an expired one.
+    pub fn find(&self, digest: TokenDigest) -> Option<&Token> {
+        self.tokens.get(&digest)
+    }
+
     /// The API token with this digest at `now`, and its role.
     ///
     /// # Errors
@@ -144,7 +149,7 @@ impl Tokens {
     }
 
     fn get(&self, digest: TokenDigest, now: WallTime) -> Result<&Token, BadToken> {
-        let token = self.tokens.get(&digest).ok_or(BadToken::Unknown)?;
+        let token = self.find(digest).ok_or(BadToken::Unknown)?;
         if token.expires > now { Ok(token) } else { Err(BadToken::Expired) }
     }
 }

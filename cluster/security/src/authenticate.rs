@@ -145,10 +145,7 @@ impl Authenticator {
 
     fn token(&self, digest: TokenDigest) -> Result<(String, ApiRole, Scope), Failure> {
         let (now, state) = ((self.wall)(), self.state()?);
-        let known = state.tokens.iter().find(|token| token.digest == digest);
-        if known.is_some() {
-            self.clients.record_token(digest, now);
-        }
+        let known = self.clients.record_token(digest, &state.tokens, now);
         match state.tokens.api_role(digest, now) {
             // Refuse a token named `local:...`, because the history would show its caller as a user of the local
             // socket.

@@ -1,9 +1,9 @@
 //! Remembers the credentials that API clients have recently presented to this host, to warn of their expiry.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use bridge_model::replicated::{Scope, TokenDigest, WallTime};
+use bridge_model::replicated::{Scope, Token, TokenDigest, Tokens, WallTime};
 use parking_lot::Mutex;
 
 use super::expiry::{DAY_MS, InUse, Usage};
@@ -19,12 +19,21 @@ pub(crate) fn is_relied_on(scope: &Scope, lifetime_ms: u64) -> bool {
     scope.owner.is_some() || lifetime_ms >= SESSION_MS
 }
 
+/// The last time that a token was presented.
+#[derive(Debug)]
+struct TokenUse {
+    token: Token,
+    at: WallTime,
+    /// Whether the cluster had already deleted it, as it does with all expired tokens when it creates one.
+    was_deleted: bool,
+}
+
 /// The recent clients of this host's API. The cluster keeps no list of the certificates that it has issued, nor of the
 /// use of its tokens.
 #[derive(Debug, Default)]
 pub struct Clients {
     certificates: Mutex<BTreeMap<String, (InUse, WallTime)>>,
-    tokens: Mutex<BTreeMap<TokenDigest, WallTime>>,
+    tokens: Mutex<BTreeMap<TokenDigest, TokenUse>>,
     refused: AtomicU64,
 }
 
@@ -38,9 +47,20 @@ impl Clients {
         }
     }
 
-    /// Records the use of a token that the cluster has, even an expired one.
-    pub(crate) fn record_token(&self, digest: TokenDigest, now: WallTime) {
-        self.tokens.lock().insert(digest, now);
+    /// Records the use of a token, and returns it if the cluster has it or it has expired while in use.
+    pub(crate) fn record_token(
+        &self,
+        digest: TokenDigest,
+        stored: &Tokens,
+        now: WallTime,
+    ) -> Option<Token> {
+        let mut all = self.tokens.lock();
+        let expired = all.remove(&digest).map(|last| last.token).filter(|it| it.expires <= now);
+        let stored = stored.find(digest);
+        let token = stored.cloned().or(expired)?;
+        let was_deleted = stored.is_none();
+        all.insert(digest, TokenUse { token: token.clone(), at: now, was_deleted });
+        Some(token)
     }
 
     pub(crate) fn record_refusal(&self) {
@@ -54,11 +74,13 @@ impl Clients {
         all.values().map(|(held, _)| held.clone()).collect()
     }
 
-    /// The tokens that clients have presented.
-    pub fn tokens(&self, now: WallTime) -> BTreeSet<TokenDigest> {
+    /// The tokens that clients have presented. A deleted one counts only if it has been presented since.
+    pub fn tokens(&self, stored: &Tokens, now: WallTime) -> Tokens {
         let mut all = self.tokens.lock();
-        all.retain(|_, seen| now.0.abs_diff(seen.0) <= MEMORY_MS);
-        all.keys().copied().collect()
+        all.retain(|_, last| now.0.abs_diff(last.at.0) <= MEMORY_MS);
+        let counts =
+            |last: &&TokenUse| last.was_deleted || stored.find(last.token.digest).is_some();
+        Tokens::new(all.values().filter(counts).map(|last| last.token.clone()))
     }
 
     /// Number of requests refused because the caller was unauthenticated or its role did not allow them.

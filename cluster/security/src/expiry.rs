@@ -78,10 +78,10 @@ pub(crate) fn notice_ms(lifetime_ms: u64) -> u64 {
 pub(crate) fn when(end: WallTime, is_expired: bool, now: WallTime) -> String {
     let time = format_time(end);
     let date = time.split_once('T').map_or(time.as_str(), |(date, _)| date);
-    if is_expired {
-        format!("expired on {date}")
-    } else {
-        format!("expires on {date}, in {} d", (end.0 - now.0) / DAY_MS)
+    match end.0.saturating_sub(now.0) {
+        _ if is_expired => format!("expired on {date}"),
+        left @ DAY_MS.. => format!("expires on {date}, in {} d", left / DAY_MS),
+        _ => format!("expires at {time}"),
     }
 }
 
@@ -182,6 +182,7 @@ mod tests {
 
             assert_eq!(at(&held, first - 1), [], "{usage:?}");
             assert!(at(&held, first)[0].message.contains(&format!("in {notice} d")), "{usage:?}");
+            assert!(at(&held, end - 1)[0].message.contains("expires at "), "{usage:?}");
             assert!(!at(&held, end)[0].is_expired, "{usage:?}");
             assert!(at(&held, end + 1)[0].is_expired, "{usage:?}");
         }

@@ -3,9 +3,7 @@
 //! A token in use is treated like a client's certificate. A long-lived one may also belong to a client that calls rarely,
 //! so gateways and witnesses warn of it shortly before its end, and no longer.
 
-use std::collections::BTreeSet;
-
-use bridge_model::replicated::{MemberRole, Purpose, Token, TokenDigest, Tokens, WallTime};
+use bridge_model::replicated::{MemberRole, Purpose, Token, Tokens, WallTime};
 use bridge_model::text::Quoted;
 
 use super::clients::is_relied_on;
@@ -30,14 +28,14 @@ pub struct Watched {
 /// The tokens that a member with this role watches, given those that clients have recently `presented` to it.
 pub fn watched(
     tokens: &Tokens,
-    presented: &BTreeSet<TokenDigest>,
+    presented: &Tokens,
     role: MemberRole,
     now: WallTime,
 ) -> Vec<Watched> {
     let watch = |token: &Token| {
         let Token { ref name, issued, expires, .. } = *token;
         let lifetime = issued.map_or(ASSUMED_LIFETIME_MS, |at| expires.0.saturating_sub(at.0));
-        let notice = if presented.contains(&token.digest) {
+        let notice = if presented.find(token.digest).is_some() {
             is_relied_on(&token.scope, lifetime).then(|| notice_ms(lifetime))
         } else {
             let is_watched = role.may_vote() && lifetime >= LONG_LIVED_MS && now < expires;
@@ -46,23 +44,26 @@ pub fn watched(
         let warning = (now.0.saturating_add(notice) >= expires.0).then(|| warning(token, now));
         Some(Watched { name: name.clone(), expires, warning })
     };
-    let of_api = tokens.iter().filter(|token| matches!(token.purpose, Purpose::Api(_)));
+    let deleted = presented.iter().filter(|token| tokens.find(token.digest).is_none());
+    let of_api =
+        tokens.iter().chain(deleted).filter(|token| matches!(token.purpose, Purpose::Api(_)));
     of_api.filter_map(watch).collect()
 }
 
 fn warning(token: &Token, now: WallTime) -> Expiry {
     let is_expired = now >= token.expires;
     let message = format!(
-        "the API token {} {}: give its clients a new one from `sluice cluster token`, and revoke this one",
+        "the API token {} {}: give its clients a new one from `sluice cluster token`{}",
         Quoted(&token.name),
-        when(token.expires, is_expired, now)
+        when(token.expires, is_expired, now),
+        if is_expired { "" } else { ", and revoke this one" }
     );
     Expiry { usage: None, subject: token.name.clone(), is_expired, message }
 }
 
 #[cfg(test)]
 mod tests {
-    use bridge_model::replicated::{ApiRole, Scope};
+    use bridge_model::replicated::{ApiRole, Scope, TokenDigest};
 
     use super::*;
 
@@ -82,7 +83,7 @@ mod tests {
     /// Checks how long before its end a token has a warning, and whether it has one afterwards.
     #[track_caller]
     fn check(token: &Token, is_used: bool, role: MemberRole, notice: u64, stays: bool) {
-        let presented = is_used.then_some(token.digest).into_iter().collect();
+        let presented = Tokens::new(is_used.then(|| token.clone()));
         let is_expired = |now| {
             let all = watched(&Tokens::new([token.clone()]), &presented, role, WallTime(now));
             all.first().and_then(|one| one.warning.as_ref()).map(|warning| warning.is_expired)

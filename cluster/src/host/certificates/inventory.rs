@@ -56,7 +56,7 @@ fn watched_tokens(shared: &Shared) -> Vec<Watched> {
     let (state, now) = (shared.state(), (shared.options.wall)());
     let role =
         state.members.by_name(&shared.options.name).map_or(shared.options.role, |me| me.role);
-    let presented = shared.remote_api.lock().clients.tokens(now);
+    let presented = shared.remote_api.lock().clients.tokens(&state.tokens, now);
     token_expiry::watched(&state.tokens, &presented, role, now)
 }
 

@@ -248,6 +248,9 @@ async fn token_is_reported_before_its_end_and_afterwards_while_it_is_presented()
         assert_eq!((call().await, reported().as_str()), (works, expected));
     }
     assert_eq!(a.cluster().clients().refused(), 1);
+    token(&a, "successor").await;
+    assert_eq!(reported(), "", "the client may have the new token");
+    assert_eq!((call().await, reported().as_str()), (false, "robot true"));
     a.clock.advance(DAY);
     assert_eq!(reported(), "");
 }
