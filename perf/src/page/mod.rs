@@ -57,6 +57,12 @@ pub fn summary(result: &RunResult) -> String {
             &main,
         );
     }
+    let on_ethdev = figures(result, "P19", Unit::MillionFramesPerSecond);
+    if !on_ethdev.is_empty() {
+        let title =
+            "Million frames a second on one core, through DPDK's memif driver, no network card";
+        return plot::picture(title, &on_ethdev);
+    }
     let mut beside = figures(result, "P1", Unit::MillionFramesPerSecond);
     beside.retain(|figure| figure.at.starts_with("1 VLAN"));
     if !beside.is_empty() {

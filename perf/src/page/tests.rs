@@ -53,6 +53,7 @@ fn summary_and_headline_lead_with_the_main_row() {
             Figure::new("Sluice", at, Unit::MillionFramesPerSecond, Summary::of(vec![value]));
         row(id, Status::Measured, vec![rate])
     };
+    assert!(summary(&result(vec![rate("P19", "driver", 4.0)])).contains(">driver<"));
     let result =
         result(vec![rate("P1", "1 VLAN", 20.0), rate("P17", "kind", 9.0), rate("P15", "job", 7.0)]);
     let picture = summary(&result);
