@@ -15,10 +15,9 @@ import time
 from collections.abc import Callable
 
 from .bgp import ASN, Router
-from .e2e.evpn_pair import add_frr
+from .e2e.evpn_scale import start_lone_gateway
 from .e2e.pair import FABRIC_MTU
 from .fabric import Fabric, Leg
-from .gateway import Gateway
 from .netns import Lab, LabError, inside, run, wait_until
 from .usage import cpu_seconds
 
@@ -82,18 +81,8 @@ def _send_routes(lab: Lab, fabric: Fabric, leg: Leg, vnis: range) -> None:
 
 
 def _mirror(lab: Lab, fabric: Fabric, vnis: range) -> tuple[Leg, Router, Callable[[], object]]:
-    space = lab.quiet_namespace("gw-a")
-    leg = fabric.attach("gw-a", 1, space, capture=False)
-    lab.veth((space, "trunk"), (lab.quiet_namespace("segment"), "gw-a"))
-    gateway = Gateway(lab, space, {"up0": {"kind": "af_packet", "mtu": FABRIC_MTU}, "trunk": {"kind": "af_packet"}})
-    frr = add_frr(gateway)
-    gateway.start(json.dumps({
-        "hosts": [{"name": "gw-a", "vtep": leg.v4,
-                   "underlay": [{"interface": "up0", "addresses": f"{leg.v4}/24", "kernel": "tap0"}]}],
-        "tunnelZones": [{"name": "dc", "kind": "vxlan", "hosts": ["gw-a"], "controlPlane": "evpn"}],
-        "gatewayBridges": [{"name": "gw"}],
-        "trunks": [{"name": "t", "gatewayBridge": "gw", "host": "gw-a", "interface": "trunk"}]}))
-    run("ip", "-n", space, "address", "replace", f"{leg.v4}/24", "dev", "tap0")
+    leg, gateway, frr = start_lone_gateway(lab, fabric)
+    run("ip", "-n", gateway.namespace, "address", "replace", f"{leg.v4}/24", "dev", "tap0")
     return leg, frr, lambda: gateway.cli("create", "vlans", f"1-{len(vnis)}", "vni={vid}")
 
 

@@ -9,7 +9,7 @@ import pathlib
 import time
 
 from ..bgp import ASN, Router
-from ..fabric import Fabric
+from ..fabric import Fabric, Leg
 from ..gateway import Gateway
 from ..netns import Lab, LabError, wait_until
 from ..parts import Part, Tier
@@ -62,21 +62,28 @@ def _start_leaf(fabric: Fabric, vtep: str, vnis: range) -> Router:
     return leaf
 
 
+def start_lone_gateway(lab: Lab, fabric: Fabric) -> tuple[Leg, Gateway, Router]:
+    """Starts a gateway with a trunk, an EVPN zone and its FRR, but without a VLAN."""
+    space = lab.quiet_namespace("gw-a")
+    leg = fabric.attach("gw-a", 1, space, capture=False)
+    lab.veth((space, "trunk"), (lab.quiet_namespace("segment"), "gw-a"))
+    gateway = Gateway(lab, space, {"up0": {"kind": "af_packet", "mtu": FABRIC_MTU}, "trunk": {"kind": "af_packet"}})
+    frr = add_frr(gateway)
+    gateway.start(json.dumps({
+        "hosts": [{"name": "gw-a", "vtep": leg.v4,
+                   "underlay": [{"interface": "up0", "addresses": f"{leg.v4}/24", "kernel": "tap0"}]}],
+        "tunnelZones": [{"name": "dc", "kind": "vxlan", "hosts": ["gw-a"], "controlPlane": "evpn"}],
+        "gatewayBridges": [{"name": "gw"}],
+        "trunks": [{"name": "t", "gatewayBridge": "gw", "host": "gw-a", "interface": "trunk"}]}))
+    return leg, gateway, frr
+
+
 def _measure(report: Report, count: int) -> dict[str, float]:
     vnis, macs = range(1, count + 1), count * _MACS_PER_VNI
     with Lab() as lab:
-        fabric, space = Fabric(lab, mtu=FABRIC_MTU), lab.quiet_namespace("gw-a")
-        leg = fabric.attach("gw-a", 1, space, capture=False)
-        lab.veth((space, "trunk"), (lab.quiet_namespace("segment"), "gw-a"))
+        fabric = Fabric(lab, mtu=FABRIC_MTU)
+        leg, gateway, frr = start_lone_gateway(lab, fabric)
         leaf = _start_leaf(fabric, leg.router4, vnis)
-        gateway = Gateway(lab, space, {"up0": {"kind": "af_packet", "mtu": FABRIC_MTU}, "trunk": {"kind": "af_packet"}})
-        frr = add_frr(gateway)
-        gateway.start(json.dumps({
-            "hosts": [{"name": "gw-a", "vtep": leg.v4,
-                       "underlay": [{"interface": "up0", "addresses": f"{leg.v4}/24", "kernel": "tap0"}]}],
-            "tunnelZones": [{"name": "dc", "kind": "vxlan", "hosts": ["gw-a"], "controlPlane": "evpn"}],
-            "gatewayBridges": [{"name": "gw"}],
-            "trunks": [{"name": "t", "gatewayBridge": "gw", "host": "gw-a", "interface": "trunk"}]}))
         frr.configure(type_in(gateway, PRINT))
         empty, began = _resident_mib(gateway.daemon.pid), time.monotonic()
         gateway.apply(json.dumps({"bridges": [{"name": f"b{vni}", "vni": vni} for vni in vnis],
