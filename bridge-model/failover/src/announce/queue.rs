@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bridge_model::topology::LinkKey;
 use bridge_model::types::{BridgePortId, Fid, IndividualMac, Name, PeerId, PortId};
+use wire::tunnel::Mark;
 
 use super::{KnownMac, RoundId};
 
@@ -57,6 +58,14 @@ pub struct Rarp {
     pub mac: IndividualMac,
     pub to: Arc<[BridgePortId]>,
     pub is_tentative: bool,
+}
+
+impl Rarp {
+    /// The mark that another host gets. A worker with older or newer tables may pass a trunk's frame to the segment's
+    /// other gateway, which must not learn the MAC behind this host.
+    pub const fn mark(&self) -> Mark {
+        if self.is_tentative { Mark::TENTATIVE } else { Mark::REDIRECTED.flooded() }
+    }
 }
 
 /// MACs of one VLAN link that are still to be announced to the same receivers.

@@ -175,6 +175,16 @@ fn vlan_of_another_forwarder_gets_only_local_vms_and_those_tentatively() {
 }
 
 #[test]
+fn gateway_that_gets_a_frame_meant_for_the_switch_does_not_learn_from_it() {
+    let mut bench = Bench::populated();
+    bench.add(&bench.round());
+    let now = bench.now;
+    let mark =
+        bench.with_present(|announcer, present| announcer.take_due(now, 1, present))[0].mark();
+    assert!(mark.is_redirected() && mark != wire::tunnel::Mark::TENTATIVE);
+}
+
+#[test]
 fn segment_reached_through_another_host_gets_no_announcements() {
     let mut bench = Bench::populated();
     bench.forwarded = vlan("east");

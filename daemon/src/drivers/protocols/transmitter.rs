@@ -83,11 +83,10 @@ impl Transmitter {
         while self.rarps.as_ref().is_some_and(|ring| !ring.is_empty())
             && let Some(worker) = self.originators.iter_mut().min_by_key(|one| one.waiting())
             && worker.waiting() < BULK_DEPTH
-            && let Some(Ok(Rarp { fid, mac, to, is_tentative })) =
-                self.rarps.as_mut().map(Consumer::pop)
+            && let Some(Ok(one)) = self.rarps.as_mut().map(Consumer::pop)
         {
-            let mark = if is_tentative { Mark::TENTATIVE } else { Mark::NONE };
-            let sent = worker.inject_copies(fid, &to, mark, &rarp::announcement(mac.get()));
+            let frame = rarp::announcement(one.mac.get());
+            let sent = worker.inject_copies(one.fid, &one.to, one.mark(), &frame);
             self.count_sent(sent.is_ok());
         }
     }
