@@ -11,18 +11,40 @@ use crate::vids::{self, Vids};
 pub(crate) struct Onsets(BTreeMap<Duration, Vids>);
 
 impl Onsets {
-    /// Records the VLANs that are in the state now, and returns those that have been for at least `hold`.
-    pub(crate) fn lasting(&mut self, now: Duration, hold: Duration, mut current: Vids) -> Vids {
-        let mut lasting = Vids::new();
-        self.0.retain(|since, known| {
+    /// Records that these VLANs entered the state at `since`, unless they are in it already.
+    pub(crate) fn enter(&mut self, since: Duration, entered: Vids) {
+        let new = self.0.values().fold(entered, |rest, known| vids::without(&rest, known));
+        if !new.is_empty() {
+            vids::add(self.0.entry(since).or_default(), &new);
+        }
+    }
+
+    /// Records the VLANs that are in the state now.
+    pub(crate) fn follow(&mut self, now: Duration, current: Vids) {
+        self.0.retain(|_, known| {
             vids::keep(known, &current);
-            current = vids::without(&current, known);
-            if now >= *since + hold {
-                vids::add(&mut lasting, known);
-            }
             !known.is_empty()
         });
-        vids::add(self.0.entry(now).or_default(), &current);
+        self.enter(now, current);
+    }
+
+    /// Like [`follow`](Self::follow), and returns the VLANs that have been in the state for at least `hold`.
+    pub(crate) fn lasting(&mut self, now: Duration, hold: Duration, current: Vids) -> Vids {
+        let mut lasting = Vids::new();
+        for (_, known) in self.0.iter().filter(|(since, _)| now >= **since + hold) {
+            vids::add(&mut lasting, known);
+        }
+        vids::keep(&mut lasting, &current);
+        self.follow(now, current);
         lasting
+    }
+
+    /// Returns those of `wanted` that are in the state, by the time at which they entered it.
+    pub(crate) fn among(&self, wanted: &Vids) -> impl Iterator<Item = (Duration, Vids)> {
+        self.0.iter().map(|(since, known)| {
+            let mut found = known.clone();
+            vids::keep(&mut found, wanted);
+            (*since, found)
+        })
     }
 }

@@ -351,17 +351,6 @@ impl Claims {
         self.segments.get(segment)?.runs_of(host).max_by_key(|run| run.last_heard)?.underlay_lost()
     }
 
-    /// Estimates the gap of a move by claims: a hold time, or the silence of the sibling that forwarded these VIDs.
-    pub(crate) fn gap(&self, now: Duration, segment: &Name, vids: &VlanSet) -> Duration {
-        let runs = self.segments.get(segment).into_iter().flat_map(|segment| {
-            let newest = |host| segment.runs_of(host).max_by_key(|run| run.last_heard);
-            segment.layout.siblings.keys().filter_map(newest)
-        });
-        let forwarders = runs.filter(|run| !run.forwarded().intersection(vids).is_empty());
-        let silence = forwarders.map(|run| now.saturating_sub(run.last_heard)).min();
-        silence.unwrap_or_default().max(self.timing().claim_hold())
-    }
-
     /// Returns the newest claims of this cluster's live gateways, on the segments where this host has a trunk.
     pub(crate) fn of_siblings(&self, now: Duration) -> impl Iterator<Item = &Claim> {
         let own = self.segments.values().filter(|segment| !segment.layout.trunks.is_empty());
@@ -382,6 +371,18 @@ impl Claims {
             }
         }
         forwarded
+    }
+
+    /// Returns the VIDs that siblings forwarded by claims which have expired between these times.
+    pub(crate) fn expired_between(&self, earlier: Duration, now: Duration) -> Vids {
+        let mut expired = Vids::new();
+        for (name, segment) in &self.segments {
+            let runs = segment.layout.siblings.keys().flat_map(|host| segment.runs_of(host));
+            for run in runs.filter(|run| run.is_live(earlier) && !run.is_live(now)) {
+                expired.entry(name.clone()).or_default().add(&run.forwarded());
+            }
+        }
+        expired
     }
 
     /// The conflicts that have lasted for the hold time.

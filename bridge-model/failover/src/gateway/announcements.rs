@@ -70,6 +70,11 @@ impl Announcements {
         Self { unannounced: contested(host), ..Self::default() }
     }
 
+    /// The VIDs that another gateway could forward, and that were not open at the last look.
+    pub(super) fn closed(&self) -> Vids {
+        vids::without(&self.contested, &self.open)
+    }
+
     /// Begins a series, which replaces the earlier ones of its scope for these VIDs.
     fn begin(&mut self, now: Duration, scope: Scope, vids: Vids) {
         if vids.is_empty() {
@@ -175,6 +180,7 @@ impl Gateway {
         state.unannounced = vids::without(&state.unannounced, &opened);
         state.watch = Some(Watch { moved_until: Some(now), reported_until: now });
         state.begin(now, Scope::All, moved);
+        self.end_vacancies(&opened);
         self.actions.push(Action::BeginWatch);
         self.send_round(now, |series| series.is_before(1) && series.is_due(now));
     }

@@ -6,6 +6,7 @@ use bridge_model::topology::VlanSet;
 use bridge_model::types::Name;
 
 use super::Gateway;
+use crate::vids::{self, Vids};
 
 /// VIDs that this host forwards, and a time before that in which nobody did.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,14 +18,36 @@ pub struct Gap {
 }
 
 impl Gateway {
-    /// Takes the gaps of the takeovers since the last call. A move by claims is not measured, so estimates for all VIDs
-    /// that this host forwards follow them. The first gap of a VID counts.
+    /// Dates the vacancies that dead forwarders leave, whose claims outlive them by a hold time. A poll may drop those
+    /// claims, so this comes first.
+    pub(super) fn note_expired_claims(&mut self, now: Duration) {
+        let earlier = now.saturating_sub(self.claims.timing().claim_hold());
+        self.vacancies.enter(earlier, self.claims.expired_between(earlier, now));
+    }
+
+    /// Times the VIDs that no gateway is known to forward.
+    pub(super) fn follow_vacancies(&mut self, now: Duration) {
+        let claimed = self.peer_claims().into_values();
+        let vacant =
+            claimed.fold(self.announcements.closed(), |rest, it| vids::without(&rest, &it));
+        self.vacancies.follow(now, vacant);
+    }
+
+    /// Records the gaps of those `opened` VIDs that were vacant.
+    pub(super) fn end_vacancies(&mut self, opened: &Vids) {
+        for (began, vids) in self.vacancies.among(opened) {
+            self.gaps.extend(vids.into_iter().map(|(gateway, vids)| Gap { gateway, vids, began }));
+        }
+    }
+
+    /// Takes the gaps of the takeovers since the last call, the longest first. A hold time of claims follows as an
+    /// estimate for all VIDs that this host forwards. The first gap of a VID counts.
     pub fn take_gaps(&mut self, now: Duration) -> Vec<Gap> {
         let mut gaps = std::mem::take(&mut self.gaps);
-        for (gateway, vids) in self.open_vids(|deadline| deadline > now) {
-            let began = now.saturating_sub(self.claims.gap(now, &gateway, &vids));
-            gaps.push(Gap { gateway, vids, began });
-        }
+        gaps.sort_by_key(|gap| gap.began);
+        let began = now.saturating_sub(self.claims.timing().claim_hold());
+        let open = self.open_vids(|deadline| deadline > now);
+        gaps.extend(open.into_iter().map(|(gateway, vids)| Gap { gateway, vids, began }));
         gaps
     }
 }

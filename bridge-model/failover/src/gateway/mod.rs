@@ -41,6 +41,7 @@ use crate::comparison::Moves;
 use crate::host::{Faults, Host};
 use crate::lease::{Readiness, Succession};
 use crate::member::{Order, Overview, Report};
+use crate::onsets::Onsets;
 use crate::rounds::{Round, RoundId};
 use crate::switchover::Unforwarded;
 use crate::timing::Timing;
@@ -171,6 +172,7 @@ pub struct Gateway {
     overview_at: Duration,
     claims: Claims,
     gaps: Vec<Gap>,
+    vacancies: Onsets,
     trunk_faults: Faults,
     trunk_faults_at: Duration,
     moves: Moves,
@@ -231,6 +233,7 @@ impl Gateway {
             overview_at: now,
             claims: Claims::new(now, run, host),
             gaps: Vec::new(),
+            vacancies: Onsets::default(),
             trunk_faults: Faults::new(),
             trunk_faults_at: now,
             moves: Moves::default(),

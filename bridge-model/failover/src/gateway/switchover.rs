@@ -172,7 +172,14 @@ impl Gateway {
                 let names = self.segment(group.segment).zip(self.hosts.get(&host));
                 names.is_some_and(|(segment, host)| running.has_failed(&segment, host))
             };
-            group.previous.is_some_and(|was| was.holders().all(had_failed))
+            // A host that already runs the new generation no longer says that it had failed. But a planned move goes to
+            // the backup, so one failure is proof enough if neither holder is DF now.
+            let are_replaced =
+                |was: DfPair| was.holders().all(|host| host != group.pair.designated);
+            let have_failed = |was: DfPair| {
+                was.holders().all(had_failed) || are_replaced(was) && was.holders().any(had_failed)
+            };
+            group.previous.is_some_and(have_failed)
                 && !self.has_failed(group.pair.designated, group.segment)
         })
     }

@@ -1,8 +1,9 @@
 mod announcements;
 mod siblings;
+mod switchover;
 
 use bridge_model::assignment::{Arbiters, Assignment, DfPair, DfTable, Incarnation};
-use bridge_model::compile::{HostView, InterfaceView, Link};
+use bridge_model::compile::{HostView, InterfaceView, Link, Verdict};
 use bridge_model::site;
 use bridge_model::topology::{Topology, VlanSet};
 use bridge_model::types::{InterfaceId, MacAddr, VlanId};
@@ -121,6 +122,12 @@ impl Bench {
         self.report(Report::Deadline { generation, group, left, succession: None });
     }
 
+    /// Gives the next tables a verdict of the claims that withholds nothing.
+    fn end_listening(&mut self) {
+        let verdict = Verdict { has_listened: true, ..Verdict::default() };
+        self.view.verdicts = Some([(name("gw"), verdict)].into());
+    }
+
     fn host(&self) -> Host<'_> {
         Host { topology: &self.topology, view: &self.view }
     }
@@ -171,11 +178,11 @@ impl Bench {
     /// Lets the workers run the newest tables, and returns the VIDs whose announcements begin.
     fn announced(&mut self) -> Vids {
         self.run();
-        let rounds = self.announce(NOW).into_iter().filter_map(|action| match action {
+        let mut rounds = self.announce(NOW).into_iter().filter_map(|action| match action {
             Action::Announce(round) => Some(round.forwarded),
             _ => None,
         });
-        rounds.last().unwrap_or_default()
+        rounds.next_back().unwrap_or_default()
     }
 
     /// Runs the step of announcements, and sends its rounds at once.
@@ -444,17 +451,6 @@ fn host_with_missing_trunk_interface_still_needs_a_lease_after_restart() {
     bench.commit(paired(7), None);
     let leases = bench.gateway.leases(NOW, None).unwrap();
     assert!(bench.gateway.is_replaceable(&leases, &bench.topology));
-}
-
-#[test]
-fn old_forwarder_stops_relaying_before_other_hosts_stop_accepting_relayed_frames() {
-    let end = |host| {
-        let mut bench = Bench::of(host, "p0", None);
-        bench.commit(paired(6), None);
-        bench.commit(assignment(7, [(10, unbacked(THERE))]), Some(paired(6)));
-        bench.gateway.switchover.unwrap().end
-    };
-    assert!(end("gw-a") + 5 * LEASE < end("w"), "by more than an assignment takes to reach all");
 }
 
 #[test]

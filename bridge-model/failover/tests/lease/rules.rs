@@ -364,7 +364,8 @@ fn patience(next: Assignment, committed: u64) -> Duration {
     let begin = arbiter.now;
     loop {
         let heartbeat = Heartbeat { committed: Generation(committed), ..arbiter.heartbeat(1) };
-        let (is_acknowledged, waited) = (arbiter.acknowledges(heartbeat), arbiter.now - begin);
+        let (is_acknowledged, waited) =
+            (arbiter.acknowledges(heartbeat), arbiter.now.saturating_sub(begin));
         arbiter.wait(step);
         let floor = arbiter.sent.first().unwrap().floor;
         assert_eq!(floor, Generation(if is_acknowledged { 1 } else { 2 }), "after {waited:?}");

@@ -73,3 +73,22 @@ fn r6_peer_that_returns_gets_four_rounds_however_long_after_the_move() {
         .map(|(_, one)| (one.scope, one.forwarded, one.elsewhere));
     assert_eq!(after.collect::<Vec<_>>(), vec![(Scope::Peers(peers), only(10), only(20)); 4]);
 }
+
+#[test]
+fn r6_gap_begins_when_no_gateway_was_known_to_forward() {
+    let (mut bench, outage) = (Bench::new(), Duration::from_secs(10));
+    bench.end_listening();
+    bench.commit(paired(7), None);
+    bench.compile();
+    bench.publish();
+    let _ = bench.gateway.poll_claims(NOW, &[]);
+
+    bench.set_lease(10, 2 * outage);
+    bench.compile();
+    bench.publish();
+    bench.run();
+    bench.announce(NOW + outage);
+    let gap = bench.gateway.take_gaps(NOW + outage).remove(0);
+    assert!(gap.vids.contains(vid(10)));
+    assert_eq!(gap.began, NOW);
+}

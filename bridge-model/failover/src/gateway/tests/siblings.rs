@@ -176,6 +176,29 @@ fn claim_of_a_silent_sibling_expires_without_any_event() {
 }
 
 #[test]
+fn r6_gap_after_a_dead_sibling_begins_with_its_last_claim() {
+    let (mut pair, long) = (Pair::new(), Duration::from_secs(60));
+    for (bench, raw) in pair.benches.iter_mut().zip([10, 20]) {
+        bench.end_listening();
+        bench.set_lease(raw, long);
+        bench.compile();
+        bench.publish();
+    }
+    pair.run([Reached; 2], STEP * 100);
+    let Pair { now: death, benches: [mut bench, _], .. } = pair;
+    let expiry = death + Timing::default().claim_hold();
+    let _ = bench.gateway.poll_claims(expiry, &[]);
+
+    bench.commit(assignment(2, [10, 20].map(|raw| (raw, DfPair::alone(HERE)))), None);
+    assert_eq!(bench.compile(), [10, 20]);
+    bench.publish();
+    bench.run();
+    bench.announce(expiry);
+    let gaps = bench.gateway.take_gaps(expiry + long / 2);
+    assert_eq!(gaps.iter().find(|gap| gap.vids.contains(vid(20))).unwrap().began, death);
+}
+
+#[test]
 fn stop_waits_for_a_sibling_that_is_not_yet_the_backup() {
     for is_drained in [false, true] {
         let mut pair = Pair::new();
