@@ -1,7 +1,10 @@
 //! Sends the rounds of announcements that a gateway asks for.
 
+use bridge_model::compile::Location;
 use bridge_model::types::{BridgePortId, Fid, IndividualMac, MacAddr};
-use failover::announce::{KnownMac, KnownMacs, MacSide, Place, Present, Round, Site};
+use failover::announce::{
+    Announcer, KnownMac, KnownMacs, MacSide, Place, Present, Round, Site, Stray,
+};
 use failover::gateway::Event;
 
 use crate::data_plane::DataPlane;
@@ -47,7 +50,7 @@ impl DataPlane {
     fn known_macs(&self) -> KnownMacs {
         let mut macs = KnownMacs::new();
         let mut add = |fid: Fid, mac, place| {
-            macs.entry(fid).or_default().push(KnownMac { mac: address(mac), place })
+            macs.entry(fid).or_default().push(KnownMac { mac: address(mac), place });
         };
         for (&(fid, mac), &port) in &self.workers.macs {
             if port_of(&self.workers, &self.published, fid, mac).is_some() {
@@ -61,22 +64,62 @@ impl DataPlane {
                 add(fid, mac, Place::Recent(MacSide::Overlay));
             }
         }
+        for (&(vlan, mac), &side) in &self.recent {
+            let lacks = |fid: &Fid| port_of(&self.workers, &self.published, *fid, mac).is_none();
+            if let Some(fid) = self.published.fids[vlan].filter(lacks) {
+                add(fid, mac, Place::Recent(side));
+            }
+        }
         macs
     }
 
-    /// Sends the frames that are due. The simulation has so few MACs that it does not pace them.
-    pub(crate) fn send_announcements(&mut self, io: &mut Io<'_>) {
+    pub(crate) fn locate(&self, vlan: usize, mac: u8) -> Option<Location> {
+        let fid = self.published.fids[vlan]?;
+        self.published.numbering.locate(fid, *self.workers.macs.get(&(fid, mac))?)
+    }
+
+    /// The side on which the table, or else the list of recent MACs, has a MAC.
+    pub(crate) fn side_of(&self, vlan: usize, mac: u8) -> Option<MacSide> {
+        let side = |at| MacSide::of(&at, &failover::trunk_hosts(&self.topology));
+        self.locate(vlan, mac).map(side).or_else(|| self.recent.get(&(vlan, mac)).copied())
+    }
+
+    /// Updates the list of recent MACs from the table.
+    pub(crate) fn remember(&mut self, vlan: usize, mac: u8) {
+        self.recent.extend(self.side_of(vlan, mac).map(|side| ((vlan, mac), side)));
+    }
+
+    pub(crate) fn repair(&mut self, io: &mut Io<'_>, strays: Vec<Stray>) {
+        self.with_present(io, |announcer, present| announcer.repair(io.own, present, strays));
+        self.send_announcements(io);
+    }
+
+    fn with_present<T>(
+        &mut self,
+        io: &Io<'_>,
+        work: impl FnOnce(&mut Announcer, Present<'_>) -> T,
+    ) -> T {
         let forwarded = self.gateway.at(io.own).forwarded();
-        let Image { tables, numbering, fids, .. } = &*self.published;
+        let Image { tables, numbering, .. } = &*self.published;
         let present = Present {
             site: Site { topology: &self.topology, numbering, tables },
             forwarded: &forwarded,
             port_of: &|fid, mac| port_of(&self.workers, &self.published, fid, short(mac)),
         };
-        for rarp in self.announcer.take_due(io.own, usize::MAX, present) {
+        work(&mut self.announcer, present)
+    }
+
+    /// Sends the frames that are due. The simulation has so few MACs that it does not pace them.
+    pub(crate) fn send_announcements(&mut self, io: &mut Io<'_>) {
+        let due = self.with_present(io, |it, present| it.take_due(io.own, usize::MAX, present));
+        let fids = self.published.fids;
+        for rarp in due {
             let Some(vlan) = fids.iter().position(|one| *one == Some(rarp.fid)) else { continue };
             let frame = Frame { vlan, source: short(rarp.mac), destination: BROADCAST, number: 0 };
-            let mark = Mark { is_redirected: rarp.is_tentative, ..Mark::default() };
+            let (is_redirected, is_flooded) =
+                (rarp.mark().is_redirected(), rarp.mark().is_flooded());
+            let mark = Mark { is_flooded, is_redirected, ..Mark::default() };
+            io.outputs.push(Output::Announced(frame.source));
             for to in &*rarp.to {
                 self.workers.inject(io, rarp.fid, *to, mark, frame);
             }

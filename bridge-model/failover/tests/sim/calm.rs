@@ -12,7 +12,12 @@ impl World {
     /// Whether `heartbeat` may wait at its receiver without putting a lease at risk.
     pub(crate) fn may_wait(&self, heartbeat: &Heartbeat) -> bool {
         let (interval, lease) = (self.plan.timers.heartbeat_interval(), self.plan.timers.lease());
-        let margin = 3 * u64::try_from(lease.as_nanos()).unwrap();
+        // If both a request and its acknowledgement wait, a renewal takes up to three intervals.
+        (!heartbeat.flags.asks || lease > 3 * interval) && self.is_calm()
+    }
+
+    pub(crate) fn is_calm(&self) -> bool {
+        let margin = 3 * u64::try_from(self.plan.timers.lease().as_nanos()).unwrap();
         let is_near = |at: u64| self.now.abs_diff(at) < margin;
         let disturbs = |fault: &Fault| {
             let is_active = (fault.begin..fault.end.unwrap_or(u64::MAX)).contains(&self.now);
@@ -24,9 +29,7 @@ impl World {
                         Kind::Loss | Kind::Noise(_) | Kind::Pause | Kind::Retime(_)
                     )
         };
-        // If both a request and its acknowledgement wait, a renewal takes up to three intervals.
-        (!heartbeat.flags.asks || lease > 3 * interval)
-            && !self.trace.last().is_some_and(|(at, _)| is_near(*at))
+        !self.trace.last().is_some_and(|(at, _)| is_near(*at))
             && !self.plan.faults.iter().any(disturbs)
     }
 }

@@ -22,29 +22,31 @@ pub(crate) fn no_two_hosts_forward_one_vlan(world: &World) -> Verdict {
         .map_or(Ok(()), |overlap| Err(format!("two forwarders: {overlap}")))
 }
 
-pub(crate) fn describe(Sent { frame, at, copies }: &Sent) -> String {
+pub(crate) fn describe(Sent { frame, at, copies, .. }: &Sent) -> String {
     format!("{frame:?}, sent at {} ms, arrived {copies:?}", at / MS)
 }
 
 pub(crate) fn no_frame_arrives_twice(world: &World) -> Verdict {
-    let is_excused =
-        |sent: &Sent| world.forwarders.split_brains.iter().any(|time| time.contains(&sent.at));
+    let is_excused = |sent: &Sent| {
+        world.forwarders.split_brains.iter().any(|time| time.contains(&sent.at))
+            || world.duplicate_excuse(sent).is_some()
+    };
     let mut doubled =
         world.ledger.0.iter().filter(|sent| sent.copies.iter().any(|copies| *copies > 1));
     let doubled = doubled.find(|sent| !is_excused(sent));
     doubled.map_or(Ok(()), |sent| Err(format!("duplicate: {}", describe(sent))))
 }
 
-pub(crate) fn has_arrived(world: &World, Sent { frame, copies, .. }: &Sent) -> bool {
+pub(crate) fn has_arrived(world: &World, Sent { frame, to, copies, .. }: &Sent) -> bool {
     if frame.destination == BROADCAST {
         world.plan.vm_locations().chain([FABRIC]).all(|location| copies[location] > 0)
     } else {
-        copies[traffic::location(frame.destination)] > 0
+        copies[*to] > 0
     }
 }
 
 fn no_frame_is_lost(world: &World) -> Verdict {
-    let lost = world.ledger.0.iter().find(|sent| !has_arrived(world, sent));
+    let lost = world.ledger.0.iter().find(|sent| !sent.is_apart && !has_arrived(world, sent));
     lost.map_or(Ok(()), |sent| Err(format!("loss: {}", describe(sent))))
 }
 
@@ -138,8 +140,7 @@ fn forwarding_has_returned(world: &mut World) -> Verdict {
         (0..2).filter(|vlan| has_port(vlan) && !world.looks_split(*vlan)).collect();
     for (source, destination) in probes {
         for &vlan in &vlans {
-            numbers.push(world.ledger.0.len());
-            world.send(vlan, source, destination);
+            numbers.push(world.send(vlan, source, destination));
         }
         world.run_until(world.now + 2 * MS);
     }

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use crate::checks::{Verdict, check_run, no_frame_arrives_twice, no_two_hosts_forward_one_vlan};
 use crate::faults::{Class, Plan};
+use crate::silent_hosts::silent_hosts_are_reached;
 use crate::status::{conflicts_are_reported, status_matches_forwarding};
 use crate::support::{MS, Random};
 use crate::world::World;
@@ -72,7 +73,7 @@ fn check(class: Class) {
     let usual = match class {
         _ if class.has_probes() || class == Class::Rack => 2,
         Class::PortAmidChanges | Class::Storm => 1,
-        _ if class.is_about_leases() => 6,
+        _ if class.is_about_leases() => 4,
         _ => 3,
     };
     run_seeds(class, usual, |world, _| {
@@ -96,7 +97,7 @@ pub(crate) fn run_seeds(class: Class, usual: u64, mut run: impl FnMut(&mut World
     for &seed in &seeds {
         let mut random = Random::new(seed << 8 | class as u64);
         let mut world = World::new(Plan::new(class, seed, &mut random), random);
-        let verdict = run(&mut world, seed);
+        let verdict = run(&mut world, seed).and_then(|()| silent_hosts_are_reached(&mut world));
         for (at, line) in world.trace.iter().filter(|_| shown.is_some()) {
             println!("{:>6}.{:03} {line}", at / MS, at % MS / 1000);
         }

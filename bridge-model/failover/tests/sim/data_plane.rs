@@ -9,10 +9,10 @@ use bridge_model::compile::{
     FailedOver, HostView, InterfaceView, Leases, Link, Numbering, Scope, Verdicts, compile,
 };
 use bridge_model::replicated::Replicated;
-use bridge_model::topology::Topology;
+use bridge_model::topology::{GatewayBridge, SendsTo, Topology};
 use bridge_model::types::{BridgePortRef, Epoch, InterfaceId, MacAddr, Name};
 use failover::Host;
-use failover::announce::Announcer;
+use failover::announce::{Announcer, MacSide, MlagSiblings, Service, Stray};
 use failover::claims::{Run, Setting};
 use failover::gateway::{
     self, Action, Change, Effect, Event, Gateway, LagHold, Peer, Progress, Underlay, Work,
@@ -40,6 +40,11 @@ pub(crate) struct DataPlane {
     pub(crate) claims: ClaimsThread,
     pub(crate) relay: Relay,
     pub(crate) announcer: Announcer,
+    pub(crate) strays_due: Duration,
+    pub(crate) reported_strays: Vec<Stray>,
+    mlag_siblings: MlagSiblings,
+    /// The recent MACs among the silent hosts, by VLAN and MAC.
+    pub(crate) recent: BTreeMap<(usize, u8), MacSide>,
     pub(crate) workers: Workers,
     pub(crate) watch: TrunkWatch,
     /// The newest image as compiled, without standby entries applied.
@@ -61,7 +66,6 @@ pub(crate) struct DataPlane {
     peers_down: BTreeSet<Name>,
     trunks: [Link; 2],
     underlay: Link,
-    tunnels_up: Vec<Name>,
     pub(crate) hold: Option<LagHold>,
     is_stopping: bool,
     /// The list of recent MACs has the VMs of the compute host.
@@ -101,6 +105,13 @@ impl DataPlane {
             deadlines: BTreeMap::new(),
             macs: BTreeMap::new(),
             reached: BTreeSet::new(),
+            versions: BTreeMap::new(),
+            has_segments: topology.gateway_bridges.values().all(GatewayBridge::has_segments),
+            on_standby: BTreeMap::new(),
+            in_bridge: BTreeMap::new(),
+            entered: BTreeSet::new(),
+            serving: Vec::new(),
+            strays: BTreeSet::new(),
             copies: Vec::new(),
             vids: site::vids(),
         };
@@ -116,6 +127,10 @@ impl DataPlane {
             view,
             relay: Relay::default(),
             announcer: Announcer::new(Duration::ZERO),
+            strays_due: Duration::ZERO,
+            reported_strays: Vec::new(),
+            mlag_siblings: MlagSiblings::default(),
+            recent: BTreeMap::new(),
             workers,
             published,
             publications: 0,
@@ -132,7 +147,6 @@ impl DataPlane {
             trunks: [Link::Up; 2],
             underlay: Link::Up,
             has_recent_macs: false,
-            tunnels_up: Vec::new(),
             hold: None,
             is_stopping: false,
         };
@@ -166,6 +180,8 @@ impl DataPlane {
             }
             Task::Hello(hello) => self.tell_trunks(io, trunks::Event::Hello(*hello)),
             Task::TrunkReport(report) => self.tell_trunks(io, trunks::Event::Report(report)),
+            Task::Strays(strays) => self.reported_strays.extend(strays),
+            Task::Returned(peers) => self.handle(io, Event::Returned(peers)),
             Task::Replay => {
                 self.is_replay_due = false;
                 let steps = self.relay.tick(io.own, &self.gateway.at(io.own).leased());
@@ -203,6 +219,8 @@ impl DataPlane {
 
     fn carry(&mut self, io: &mut Io<'_>, steps: Vec<Step>) {
         for step in steps {
+            let (Step::ToFabric(_, bytes) | Step::ToBridge(_, bytes)) = &step;
+            io.outputs.push(Output::Relayed(Frame::from_bytes(bytes)));
             match step {
                 Step::ToFabric(_, bytes) => {
                     io.outputs.push(Output::Trunk(TRUNK, Frame::from_bytes(&bytes)));
@@ -253,6 +271,8 @@ impl DataPlane {
         (self.trunks, self.underlay) = (around.trunks, around.underlay);
         self.has_recent_macs |= around.members.contains(&VOTERS);
         self.share_macs(around);
+        self.follow_mlag_siblings(io);
+        self.exchange_strays(io);
         if self.is_stopping {
             self.stop(io);
         }
@@ -260,6 +280,25 @@ impl DataPlane {
             self.stand_in(io);
         }
         self.control(io);
+    }
+
+    fn follow_mlag_siblings(&mut self, io: &mut Io<'_>) {
+        if self.topology.lags.is_empty() || self.topology.tunnels.is_empty() {
+            return;
+        }
+        let services = Service::of_siblings(&self.gateway, &self.topology, &self.view.host);
+        let serving = services.iter().filter(|(_, service)| **service == Service::Serving);
+        self.workers.serving = serving.map(|((host, _), _)| site::index_of(host)).collect();
+        let left = self.mlag_siblings.follow(&self.topology, services);
+        if !left.is_empty() {
+            self.handle(io, Event::MlagLeft(left));
+        }
+    }
+
+    /// Whether this host knows of no other that serves its MLAG and has a tunnel that is up.
+    pub(crate) fn lacks_mlag_sibling(&self) -> bool {
+        let is_down = |host: &usize| self.view.peers_down.contains(&site::name(*host));
+        self.workers.serving.iter().all(is_down)
     }
 
     fn stop(&mut self, io: &mut Io<'_>) {
@@ -301,11 +340,11 @@ impl DataPlane {
     /// of an external VTEP.
     fn share_macs(&mut self, around: &Surroundings) {
         let image = &self.published;
-        let fenced = self.view.leases.as_ref().map(|leases| &leases.fenced);
-        let is_fenced =
-            |host| fenced.is_some_and(|all| all.iter().any(|one| site::index_of(one) == host));
-        let external = self.topology.tunnels.keys().map(|_| &EXTERNAL);
-        for &host in around.members.iter().filter(|host| !is_fenced(**host)).chain(external) {
+        let is_anycast = self.topology.tunnels.values().any(|one| one.sends_to == SendsTo::Anycast);
+        for &host in around.members.iter().chain(is_anycast.then_some(&EXTERNAL)) {
+            if self.has_fenced(host) {
+                continue;
+            }
             for fid in image.fids.into_iter().flatten() {
                 let Some(port) = image.port_to(fid, host) else { continue };
                 self.workers.macs.extend(traffic::vms(host).map(|mac| ((fid, mac), port)));
@@ -373,7 +412,6 @@ impl DataPlane {
     fn follow_peers(&mut self, io: &mut Io<'_>) {
         if self.peers_down != self.view.peers_down {
             let before = std::mem::replace(&mut self.view.peers_down, self.peers_down.clone());
-            self.tunnels_up.extend(&before - &self.peers_down);
             let flushed =
                 self.peers_down.difference(&before).map(|peer| Scope::Port(Name::of_peer(peer)));
             self.compile(io, flushed.collect());
@@ -426,9 +464,6 @@ impl DataPlane {
         self.relay.set_timing(self.gateway.timing());
         let steps = self.relay.configure(io.own, (epoch, &self.published.tables.switchovers));
         self.carry(io, steps);
-        for peer in std::mem::take(&mut self.tunnels_up) {
-            self.handle(io, Event::Returned([peer].into()));
-        }
         self.wake(io, 10);
     }
 
@@ -528,6 +563,9 @@ impl DataPlane {
     }
 
     fn carry_out(&mut self, io: &mut Io<'_>, actions: Vec<Action>) {
+        if actions.iter().any(|it| matches!(it, Action::Announce(_) | Action::TookOver(_))) {
+            self.correct_macs(io);
+        }
         for action in actions {
             match action {
                 Action::TookOver(takeover) => io.outputs.push(Output::TookOver(takeover)),

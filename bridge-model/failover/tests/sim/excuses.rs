@@ -1,11 +1,14 @@
-//! Everything that the checks of gaps and status let pass, each with its reason.
+//! Everything that the checks of gaps, duplicates, silent hosts and status let pass, each with its reason.
 
 use bridge_model::assignment::Generation;
 
 use crate::cluster::ORIGINAL;
 use crate::faults::{Class, Expectation, Fault, Kind, POWER_OFF, SILENT};
+use crate::forwarders::Move;
 use crate::gaps::Bound;
-use crate::site::{Arbitration, Layout, VOTERS};
+use crate::silent_hosts::SilentHost;
+use crate::site::{self, Arbitration, HOSTS, Layout, VOTERS};
+use crate::traffic::{self, Sent};
 use crate::world::World;
 
 type Excuse = Option<&'static str>;
@@ -130,6 +133,68 @@ impl World {
             (
                 self.open_trunk_is_mute(vlan),
                 "no other trunk can miss its frames, and status warns of a pseudowire without LACP",
+            ),
+        ])
+    }
+
+    /// Why the frames from the location `from` may never reach a silent host.
+    pub(crate) fn silent_host_excuse(&self, host: &SilentHost, from: usize) -> Excuse {
+        let forwarders =
+            || self.plan.layout.gateways().filter(|one| self.forwards(*one, host.vlan()));
+        let hold = u64::try_from(self.plan.timing().claim_hold().as_nanos()).unwrap();
+        let has_just_restarted = |one: usize| {
+            self.now < self.hosts[one].started + 3 * hold && !self.forwards(one, host.vlan())
+        };
+        first([
+            (
+                !forwarders().any(|one| self.knows(one, host)),
+                "the forwarder has neither seen it there nor been told",
+            ),
+            (
+                host.is_misannounced,
+                "a gateway that could not know of its move has announced it at its old place",
+            ),
+            (
+                !host.has_seen_opening && !self.sends_to_a_gateway(host, from),
+                "its only frame was lost, and no gateway sees the frames that go to its old place",
+            ),
+            (
+                from == HOSTS - 1 && !forwarders().any(|one| self.connects(one, from)),
+                "hosts get no announcements, and MAC sync needs the management network",
+            ),
+            (
+                from == HOSTS - 1
+                    && self.adopter(from, host.vlan()).is_some_and(has_just_restarted),
+                "a host without a trunk follows the claim of a gateway's last run for three hold times",
+            ),
+        ])
+    }
+
+    /// The gateway that `host` takes for the forwarder of a VLAN because of its claims.
+    fn adopter(&self, host: usize, vlan: usize) -> Option<usize> {
+        let verdicts = self.data_plane(host)?.view.verdicts.as_ref()?;
+        let mut adopted = verdicts.values().flat_map(|verdict| &verdict.adopted);
+        adopted
+            .find(|(_, vids)| vids.contains(site::vids()[vlan]))
+            .map(|(by, _)| site::index_of(by))
+    }
+
+    /// Why unicast may arrive twice. These are the first of the known holes in `docs/design/failover.md`.
+    pub(crate) fn duplicate_excuse(&self, sent: &Sent) -> Excuse {
+        let is_copy = sent.is_flooded && sent.copies.iter().all(|copies| *copies <= 2);
+        let is_near =
+            |one: &Move| one.at.abs_diff(sent.at) < self.plan.scaled(Bound::HandOver.ms());
+        first([
+            (
+                is_copy && sent.is_relayed,
+                "an old forwarder cannot tell that the new one has a copy",
+            ),
+            (
+                is_copy
+                    && self.plan.layout == Layout::Mlag
+                    && self.is_external(traffic::location(sent.frame.source))
+                    && (sent.is_unmerged || self.forwarders.moves.iter().any(is_near)),
+                "the hosts of an MLAG merge a VTEP's copies only while they agree on a DF that they hear",
             ),
         ])
     }

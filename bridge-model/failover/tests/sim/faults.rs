@@ -2,6 +2,7 @@
 
 mod kinds;
 
+use std::ops::Range;
 use std::time::Duration;
 
 use bridge_model::topology::Failover;
@@ -14,7 +15,7 @@ use self::Kind::{
 pub(crate) use self::kinds::{KINDS, Kind, OF_A_PORT, POWER_OFF, SILENT};
 use crate::gaps::Bound;
 use crate::scenarios::Script;
-use crate::site::{Arbitration, Bfd, EXTERNAL, Layout, VOTERS};
+use crate::site::{Arbitration, Bfd, EXTERNAL, HOSTS, Layout, VOTERS, VTEPS};
 use crate::support::{MS, Random};
 use crate::{lease_faults, racks, rebalance, tree};
 
@@ -269,6 +270,7 @@ pub(crate) struct Plan {
     pub(crate) arbitration: Arbitration,
     pub(crate) bfd: Bfd,
     pub(crate) has_probes: bool,
+    has_learning_vteps: bool,
     pub(crate) tree: Option<tree::Setup>,
     /// The gateways that share a [rack](crate::racks).
     pub(crate) rack: Option<[usize; 2]>,
@@ -307,6 +309,7 @@ impl Plan {
             arbitration,
             bfd: Bfd::All,
             has_probes: class.has_probes(),
+            has_learning_vteps: false,
             tree: None,
             rack: None,
             timers,
@@ -327,11 +330,15 @@ impl Plan {
                 tree::write_faults(&mut plan, seed, random);
             }
             None if class == Class::SlowCompiles => {
-                crate::slow_compiles::write_faults(&mut plan, seed, random)
+                crate::slow_compiles::write_faults(&mut plan, seed, random);
             }
             None if class == Class::Rack => racks::write_faults(&mut plan, random),
             None => Script::write(&mut plan, random),
         }
+        // A VTEP would answer the gateway that is meant to be silent for lack of other peers.
+        let silences_peers =
+            class == Class::EquallySilent && plan.faults.iter().any(|one| one.host == HOSTS - 1);
+        plan.has_learning_vteps = !plan.has_anycast() && !silences_peers && random.below(2) == 0;
         plan
     }
 
@@ -343,7 +350,15 @@ impl Plan {
         self.class == Class::Anycast
     }
 
-    /// Returns the locations that have VMs.
+    pub(crate) const fn learning_vteps(&self) -> Range<usize> {
+        if self.has_learning_vteps { VTEPS } else { 0..0 }
+    }
+
+    pub(crate) fn vteps(&self) -> Range<usize> {
+        if self.has_anycast() { EXTERNAL..EXTERNAL + 1 } else { self.learning_vteps() }
+    }
+
+    /// Returns the locations that have VMs which stay there.
     pub(crate) fn vm_locations(&self) -> impl Iterator<Item = usize> + use<> {
         self.layout.forwarding_hosts().chain(self.has_anycast().then_some(EXTERNAL))
     }

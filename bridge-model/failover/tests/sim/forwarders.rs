@@ -50,6 +50,9 @@ impl World {
             if until <= self.now {
                 continue;
             }
+            if before <= self.now {
+                self.note_opening(host, vlan);
+            }
             let moves = &mut self.forwarders.moves;
             if before <= self.now
                 && moves.iter().rfind(|one| one.vlan == vlan).is_none_or(|last| last.to != host)

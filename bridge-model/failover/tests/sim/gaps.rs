@@ -21,9 +21,11 @@ pub(crate) enum Bound {
     SecondEvent,
     SpanningTree,
     ReturningPseudowire,
+    StaleEntry,
+    MissedAnnouncement,
 }
 
-const ROWS: [&str; 11] = [
+const ROWS: [&str; 13] = [
     "hand-over",
     "takeover",
     "takeover without a witness",
@@ -35,6 +37,8 @@ const ROWS: [&str; 11] = [
     "second event",
     "spanning tree",
     "returning pseudowire",
+    "stale entry",
+    "missed announcement",
 ];
 
 impl Bound {

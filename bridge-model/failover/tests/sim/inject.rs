@@ -39,6 +39,7 @@ impl World {
         }
         self.note(format!("h{host}: {kind:?} begins"));
         self.hosts[host].faults.push(kind);
+        self.stir_silent_hosts();
         let (member, forced) = (self.member(host), kind == Kind::ForcedDrain);
         match kind {
             _ if POWER_OFF.contains(&kind) => {
@@ -67,6 +68,7 @@ impl World {
             return (0..HOSTS).for_each(|host| self.end(Fault { kind, host, ..fault }));
         }
         self.note(format!("h{host}: {kind:?} ends"));
+        self.stir_silent_hosts();
         let faults = &mut self.hosts[host].faults;
         faults.swap_remove(faults.iter().position(|one| *one == kind).unwrap());
         match kind {

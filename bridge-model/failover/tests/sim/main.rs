@@ -36,6 +36,8 @@ mod lease_faults;
 #[cfg(test)]
 mod leases;
 #[cfg(test)]
+mod mac_sync;
+#[cfg(test)]
 mod network;
 #[cfg(test)]
 mod paths;
@@ -56,11 +58,17 @@ mod scenarios;
 #[cfg(test)]
 mod silence;
 #[cfg(test)]
+mod silent_hosts;
+#[cfg(test)]
 mod site;
 #[cfg(test)]
 mod slow_compiles;
 #[cfg(test)]
+mod standby;
+#[cfg(test)]
 mod status;
+#[cfg(test)]
+mod strays;
 #[cfg(test)]
 mod support;
 #[cfg(test)]
@@ -69,6 +77,8 @@ mod traffic;
 mod tree;
 #[cfg(test)]
 mod trunks;
+#[cfg(test)]
+mod vteps;
 #[cfg(test)]
 mod workers;
 #[cfg(test)]

@@ -44,7 +44,7 @@ impl World {
     }
 
     fn is_cut_off(&self, from: usize, to: usize) -> bool {
-        let is_racked = |host| self.has(host, &[Kind::UnderlayRack]);
+        let is_racked = |at| at < HOSTS && self.has(at, &[Kind::UnderlayRack]);
         from + to == 1 && self.has(from, &[Kind::ToSibling]) || is_racked(from) != is_racked(to)
     }
 
@@ -152,16 +152,21 @@ impl World {
     }
 
     pub(crate) fn is_external(&self, location: usize) -> bool {
-        self.plan.has_anycast() && location == EXTERNAL
+        self.plan.vteps().contains(&location)
     }
 
     pub(crate) fn tunnel(&mut self, from: usize, to: usize, mark: Mark, frame: Frame) {
         if !self.is_external(from) && !self.underlay_works(from, Kind::UnderlayMute) {
             return;
         }
-        if self.is_external(to) {
+        if self.is_cut_off(from, to) {
+            return;
+        }
+        if self.plan.learning_vteps().contains(&to) {
+            self.reach_vtep(from, to, frame);
+        } else if self.is_external(to) {
             self.ledger.arrive(to, frame);
-        } else if self.underlay_works(to, Kind::UnderlayDeaf) && !self.is_cut_off(from, to) {
+        } else if self.underlay_works(to, Kind::UnderlayDeaf) {
             self.transmit(SimEvent::Task(
                 to,
                 None,
@@ -250,7 +255,11 @@ impl World {
         // A frame that cannot leave its rack is flooded there.
         let (port, is_taken) = (self.switch_port(from), self.switch_takes(from, frame.vlan));
         let known = is_taken.then(|| self.switch.learn_and_look_up(port, frame)).flatten();
-        if is_taken && from != FABRIC && known.is_none_or(|port| port == FABRIC) {
+        if from == FABRIC && known.is_none() {
+            self.ledger.flood(frame);
+        }
+        let is_own_copy = from == FABRIC && frame.destination == BROADCAST;
+        if is_taken && !is_own_copy && known.is_none_or(|port| port == FABRIC) {
             self.ledger.arrive(FABRIC, frame);
         }
         for host in self.receivers(from, frame.vlan, known) {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 use bridge_model::replicated::{Member, MemberRole, NodeId, Replicated};
+use failover::announce::Stray;
 use failover::heartbeat::Heartbeat;
 use failover::member::Overview;
 use failover::paths::notice::{Notices, Notifier, Secret};
@@ -20,6 +21,7 @@ pub(crate) enum Message {
     Heartbeat(Box<Heartbeat>),
     Digests(Vec<FrameDigest>),
     TrunkReport(Box<Report>),
+    Strays(Vec<Stray>),
 }
 
 #[derive(Debug)]

@@ -1,7 +1,7 @@
 //! A model of what each host knows of its peers, which drives the shipped comparison, and the class in which peers are
 //! lost.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bridge_model::compile::Link;
@@ -14,7 +14,7 @@ use crate::faults::{Class, Fault, Kind, Plan};
 use crate::forwarders::Move;
 use crate::gaps::Bound;
 use crate::process::Task;
-use crate::site::{self, Arbitration, Bfd, EXTERNAL, HOSTS, Layout};
+use crate::site::{self, Arbitration, Bfd, HOSTS, Layout, VTEPS};
 use crate::support::{MS, Random};
 use crate::world::World;
 
@@ -28,15 +28,15 @@ const CONTROLLER_POLL: u64 = 200 * MS;
 #[derive(Debug, Default)]
 pub(crate) struct Peers {
     /// The number of rounds since each peer has answered.
-    unanswered: [u32; HOSTS],
+    unanswered: [u32; VTEPS.end],
     pub(crate) signs: BTreeMap<Name, Sign>,
     comparison: Comparison,
     pub(crate) outcome: Outcome,
 }
 
 impl World {
-    fn answers(&self, host: usize, peer: usize) -> bool {
-        if self.is_external(peer) {
+    pub(crate) fn answers(&self, host: usize, peer: usize) -> bool {
+        if peer >= HOSTS {
             return self.has_underlay(host);
         }
         self.underlay_passes(host, peer) && self.underlay_passes(peer, host)
@@ -44,14 +44,14 @@ impl World {
 
     /// Takes one step of the host's comparison, and passes its moves to the gateway.
     pub(crate) fn compare_peers(&mut self, host: usize) {
-        let answers: [bool; HOSTS] = std::array::from_fn(|peer| self.answers(host, peer));
+        let answers: [bool; VTEPS.end] = std::array::from_fn(|peer| self.answers(host, peer));
         let has_bfd: [bool; HOSTS] = std::array::from_fn(|peer| self.has_bfd(host, peer));
         let now = self.hosts[host].clock.read(self.now);
         let process = self.hosts[host].process.as_mut().unwrap();
         let (Some(plane), peers) = (&process.data_plane, &mut process.status.peers) else { return };
-        peers.signs.clear();
+        let before = std::mem::take(&mut peers.signs);
         for peer in &plane.published.tables.underlay.peers {
-            let at = if peer.is_host { site::index_of(&peer.name) } else { EXTERNAL };
+            let at = site::index_of(&peer.name);
             let missed = &mut peers.unanswered[at];
             *missed = if answers[at] { 0 } else { *missed + 1 };
             // The next hops notice a fault in different rounds.
@@ -67,6 +67,11 @@ impl World {
             let signs = Signs { next_hop: has_route.then_some(next_hop), bfd, ..Signs::default() };
             peers.signs.insert(peer.name.clone(), signs.strongest());
         }
+        let has_returned = |(name, sign): &(&Name, &Sign)| {
+            sign.reach().is_better_than(before.get(*name).map(|it| it.reach()).unwrap_or_default())
+        };
+        let returned: BTreeSet<Name> =
+            peers.signs.iter().filter(has_returned).map(|(name, _)| name.clone()).collect();
         let sample = Sample {
             host: &plane.view.host,
             site: &plane.topology,
@@ -81,6 +86,9 @@ impl World {
         let moves = outcome.moves.clone();
         if std::mem::replace(&mut peers.outcome, outcome).moves != moves {
             self.run_task(host, None, Task::Compared(Box::new(moves)));
+        }
+        if !returned.is_empty() {
+            self.run_task(host, None, Task::Returned(returned));
         }
     }
 }

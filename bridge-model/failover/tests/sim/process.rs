@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use bridge_model::assignment::{Generation, Incarnation};
 use bridge_model::replicated::{self, MemberRole, NodeId, Replicated};
-use bridge_model::types::InterfaceId;
+use bridge_model::types::{InterfaceId, Name};
+use failover::announce::Stray;
 use failover::claims::{Destination, Source};
 use failover::comparison::Moves;
 use failover::coordinator::{self, Coordinator};
@@ -62,6 +63,10 @@ pub(crate) enum Task {
     },
     Hello(Box<Hello>),
     TrunkReport(Box<Report>),
+    /// A sibling reports stray frames.
+    Strays(Vec<Stray>),
+    /// These peers are reached again.
+    Returned(BTreeSet<Name>),
     /// An iteration of the claims thread.
     Claims,
     Claim(Source, Rc<[u8]>),
@@ -88,8 +93,8 @@ pub(crate) enum Output {
     /// A datagram to another member, over the management network.
     Send(usize, Task),
     SendByUnderlay(usize, Task),
-    /// A trunk report for the process's own heartbeat thread to send.
-    TrunkReport(NodeId, Box<Report>),
+    /// A message for the process's own heartbeat thread to send.
+    ToSibling(NodeId, Message),
     Claim(Destination, Rc<[u8]>),
     Propose(Box<replicated::Action>),
     /// An event for the process's own heartbeat thread.
@@ -103,6 +108,10 @@ pub(crate) enum Output {
     Restored,
     /// A topology change has flushed the MACs on the host's trunks, so MAC sync withdraws them.
     Flushed,
+    /// The relay of a switchover passes a frame on.
+    Relayed(Frame),
+    /// The host announces this MAC.
+    Announced(u8),
     Vm(Frame),
     Tunnel(usize, Mark, Frame),
     Write(Write),
@@ -244,6 +253,7 @@ impl Process {
             }
             Message::Digests(frames) => self.send_to_member(io, member::Event::Digests(frames)),
             Message::TrunkReport(report) => self.run(io, Task::TrunkReport(report)),
+            Message::Strays(strays) => self.run(io, Task::Strays(strays)),
         }
     }
 

@@ -51,6 +51,7 @@ pub(crate) fn vlans_are_spread_without_loss(world: &World) -> Verdict {
         return Err(format!("uneven: h{host} forwards both VLANs"));
     }
     let begin = world.plan.last_change();
-    let lost = world.ledger.0.iter().find(|sent| sent.at >= begin && !has_arrived(world, sent));
+    let mut judged = world.ledger.0.iter().filter(|sent| sent.at >= begin && !sent.is_apart);
+    let lost = judged.find(|sent| !has_arrived(world, sent));
     lost.map_or(Ok(()), |sent| Err(format!("loss: {}", describe(sent))))
 }

@@ -13,7 +13,7 @@ const INTERVAL: u64 = 1000 * MS;
 /// How long an answer counts.
 const ANSWER_LIFETIME: u64 = 2500 * MS;
 
-/// A host's solicitations of its next hops, which are the other hosts.
+/// A host's solicitations of its next hops, which are its peers.
 #[derive(Debug, Default)]
 pub(crate) struct NextHops {
     next_solicitation: u64,
@@ -35,9 +35,8 @@ impl World {
         if !self.plan.class.watches_next_hops() {
             return Reach::Unknown;
         }
-        let mut peers = self.plan.layout.forwarding_hosts().filter(|peer| *peer != host);
-        let is_answered =
-            peers.any(|peer| self.underlay_passes(host, peer) && self.underlay_passes(peer, host));
+        let mut peers = self.plan.layout.forwarding_hosts().chain(self.plan.vteps());
+        let is_answered = peers.any(|peer| peer != host && self.answers(host, peer));
         let is_silent = self.data_plane(host).is_some_and(|one| one.gateway.is_underlay_silent());
         let next_hops = &mut self.hosts[host].next_hops;
         next_hops.was_found_silent |= is_silent;

@@ -16,8 +16,10 @@ pub(crate) const HOSTS: usize = 4;
 pub(crate) const VOTERS: usize = 3;
 /// The witness, or the third gateway.
 pub(crate) const WITNESS: usize = 2;
-/// The location index of the VMs behind an external VTEP. No host with VMs uses it in the layouts that have one.
-pub(crate) const EXTERNAL: usize = WITNESS;
+/// The location indices of external VTEPs. They follow those of the hosts and of the switch.
+pub(crate) const VTEPS: std::ops::Range<usize> = HOSTS + 1..HOSTS + 3;
+/// The VTEP that sends to an anycast address. A site with it has no other.
+pub(crate) const EXTERNAL: usize = VTEPS.start;
 pub(crate) const INTERFACES: [&str; 5] = ["vm0", "vm1", "trunk", "underlay", "trunk2"];
 pub(crate) const TRUNK: InterfaceId = InterfaceId(2);
 pub(crate) const UNDERLAY: InterfaceId = InterfaceId(3);
@@ -212,11 +214,14 @@ fn text(plan: &Plan, now: u64, gateways: &[usize]) -> String {
             "{name: bond, members: [{host: h0, interface: trunk}, {host: h1, interface: trunk}]}";
         trunks = format!("{{name: t, gatewayBridge: gw, lag: bond, allowed: [{allowed}]}}");
     }
-    let tunnels = plan.has_anycast().then(|| {
-        format!("{{name: x{EXTERNAL}, zone: dc, remote: 192.0.2.99, bridges: [b0, b1], sendsTo: anycast}}")
-    });
-    let (tunnels, on_silence) =
-        (tunnels.unwrap_or_default(), plan.arbitration == Arbitration::Silence);
+    let sends_to = if plan.has_anycast() { "anycast" } else { "one" };
+    let tunnel = |at| {
+        format!(
+            "{{name: x{at}, zone: dc, remote: 192.0.2.9{at}, bridges: [b0, b1], sendsTo: {sends_to}}}"
+        )
+    };
+    let tunnels = plan.vteps().map(tunnel).collect::<Vec<_>>().join(",");
+    let on_silence = plan.arbitration == Arbitration::Silence;
     let (third_bridge, third_link) = if plan.has_third_vlan(now) {
         (", {name: b2, vni: 5002}", ", {gatewayBridge: gw, vid: 4000, bridge: b2}")
     } else {

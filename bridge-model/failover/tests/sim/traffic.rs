@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bridge_model::types::VlanId;
 
-use crate::site::HOSTS;
+use crate::site::{HOSTS, VTEPS};
 
 /// The server's MAC. Simulated MACs are one byte; each VLAN has the server, and [`VMS`] VMs on each host.
 pub(crate) const SERVER: u8 = 0xf0;
@@ -18,8 +18,9 @@ pub(crate) fn vms(host: usize) -> std::ops::Range<u8> {
     first..first + VMS
 }
 
+/// The location of an end host that never moves.
 pub(crate) fn location(mac: u8) -> usize {
-    usize::from(mac / 16).min(FABRIC)
+    Some(usize::from(mac / 16)).filter(|at| *at < VTEPS.end).unwrap_or(FABRIC)
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -32,6 +33,10 @@ pub(crate) struct Frame {
 }
 
 impl Frame {
+    pub(crate) const fn announcement(vlan: usize, source: u8) -> Self {
+        Self { vlan, source, destination: BROADCAST, number: 0 }
+    }
+
     pub(crate) fn to_bytes(self, tag: Option<VlanId>) -> Vec<u8> {
         let address = |mac| [if mac == BROADCAST { 0xff } else { 2 }, 0, 0, 0, 0, mac];
         let tag = tag.into_iter().flat_map(|vid| [[0x81, 0], vid.get().to_be_bytes()]).flatten();
@@ -62,7 +67,11 @@ impl Switch {
     /// Learns the source, and returns the port of the destination; `None` if the frame is flooded.
     pub(crate) fn learn_and_look_up(&mut self, from: usize, frame: Frame) -> Option<usize> {
         self.macs.insert((frame.vlan, frame.source), from);
-        self.macs.get(&(frame.vlan, frame.destination)).copied()
+        self.port_of(frame.vlan, frame.destination)
+    }
+
+    pub(crate) fn port_of(&self, vlan: usize, mac: u8) -> Option<usize> {
+        self.macs.get(&(vlan, mac)).copied()
     }
 
     pub(crate) fn lose_carrier(&mut self, port: usize) {
@@ -71,11 +80,21 @@ impl Switch {
 }
 
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Sent {
     pub(crate) frame: Frame,
     pub(crate) at: u64,
+    /// The location of the destination.
+    pub(crate) to: usize,
+    /// The frame belongs to the check of silent hosts, which alone judges its loss.
+    pub(crate) is_apart: bool,
+    /// A switch or a VTEP has flooded the frame, although it is unicast.
+    pub(crate) is_flooded: bool,
+    pub(crate) is_relayed: bool,
+    /// It was sent while the hosts of an MLAG did not all hear each other serve it.
+    pub(crate) is_unmerged: bool,
     /// The number of copies that each location has had, including the sender's own.
-    pub(crate) copies: [u8; FABRIC + 1],
+    pub(crate) copies: [u8; VTEPS.end],
 }
 
 /// The record of every numbered frame that was sent.
@@ -83,12 +102,28 @@ pub(crate) struct Sent {
 pub(crate) struct Ledger(pub(crate) Vec<Sent>);
 
 impl Ledger {
-    pub(crate) fn number(&mut self, at: u64, vlan: usize, source: u8, destination: u8) -> Frame {
+    /// Records a frame between two end hosts, each given by its MAC and location.
+    pub(crate) fn number(
+        &mut self,
+        at: u64,
+        vlan: usize,
+        (source, from): (u8, usize),
+        (destination, to): (u8, usize),
+    ) -> Frame {
         let number = u32::try_from(self.0.len()).unwrap() + 1;
         let frame = Frame { vlan, source, destination, number };
-        let mut copies = [0; FABRIC + 1];
-        copies[location(source)] = u8::from(destination == BROADCAST);
-        self.0.push(Sent { frame, at, copies });
+        let mut copies = [0; VTEPS.end];
+        copies[from] = u8::from(destination == BROADCAST);
+        self.0.push(Sent {
+            frame,
+            at,
+            to,
+            is_apart: false,
+            is_flooded: false,
+            is_relayed: false,
+            is_unmerged: false,
+            copies,
+        });
         frame
     }
 
@@ -98,11 +133,23 @@ impl Ledger {
             && self.0[frame.number as usize - 1].copies.iter().any(|copies| *copies > 2)
     }
 
-    pub(crate) fn arrive(&mut self, at: usize, frame: Frame) {
-        if frame.number > 0 && (frame.destination == BROADCAST || location(frame.destination) == at)
-        {
-            let copies = &mut self.0[frame.number as usize - 1].copies[at];
-            *copies = copies.saturating_add(1);
+    /// Changes the record of a frame. Announcements have none.
+    pub(crate) fn update(&mut self, frame: Frame, change: impl FnOnce(&mut Sent)) {
+        if let Some(index) = frame.number.checked_sub(1) {
+            change(&mut self.0[index as usize]);
         }
+    }
+
+    /// Records that the first switch or VTEP on a frame's way knows no port for it.
+    pub(crate) fn flood(&mut self, frame: Frame) {
+        self.update(frame, |sent| sent.is_flooded = frame.destination != BROADCAST);
+    }
+
+    pub(crate) fn arrive(&mut self, at: usize, frame: Frame) {
+        self.update(frame, |sent| {
+            if frame.destination == BROADCAST || sent.to == at {
+                sent.copies[at] = sent.copies[at].saturating_add(1);
+            }
+        });
     }
 }

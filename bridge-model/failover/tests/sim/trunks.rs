@@ -14,6 +14,7 @@ use failover::trunks::{Action, Change, Event, Packet, Trunks};
 use protocols::stp::snoop::Snooper;
 
 use crate::data_plane::DataPlane;
+use crate::paths::Message;
 use crate::process::{Io, Output, Task};
 use crate::site::{self, HOSTS, TRUNKS};
 use crate::traffic::{self, BROADCAST, FABRIC, Frame, SERVER};
@@ -87,8 +88,7 @@ impl World {
     pub(crate) fn withdraw_looped_macs(&mut self, gateway: usize) {
         for host in (0..HOSTS).filter(|host| *host != gateway) {
             let is_reached = self.connects(gateway, host);
-            let process = self.hosts[host].process.as_mut().filter(|_| is_reached);
-            let Some(plane) = process.and_then(|one| one.data_plane.as_mut()) else { continue };
+            let Some(plane) = self.data_plane_mut(host).filter(|_| is_reached) else { continue };
             let image = &plane.published;
             plane.workers.macs.retain(|&(fid, mac), port| match image.route(fid, *port) {
                 BridgePortRoute::Tunnel { peer, .. } if traffic::location(mac) == host => {
@@ -246,7 +246,7 @@ impl DataPlane {
                 Output::SendByUnderlay(site::index_of(&host), Task::Hello(Box::new(hello)))
             }
             Packet::Report { host, report } => {
-                Output::TrunkReport(self.gateway.member(&host)?, report)
+                Output::ToSibling(self.gateway.member(&host)?, Message::TrunkReport(report))
             }
         })
     }

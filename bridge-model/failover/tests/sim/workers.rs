@@ -4,17 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use bridge_model::compile::{BridgePortRoute, Class, Numbering, Redirect, Tables, TaggedClasses};
+use bridge_model::compile::{
+    BridgePortKey, BridgePortRoute, Class, Numbering, Redirect, Tables, TaggedClasses,
+};
 use bridge_model::switchover::{Copies, FrameOutcome, FrameReport};
 use bridge_model::topology::SendsTo;
 use bridge_model::types::{
-    BridgePortId, BridgePortRef, Epoch, Fid, InterfaceId, PeerId, SegmentId, VlanId,
+    BridgePortId, BridgePortRef, Epoch, Fid, InterfaceId, Name, PeerId, SegmentId, VlanId,
 };
 use failover::gateway::{DeadlineSlot, NEVER};
 
+use crate::mac_sync::Version;
 use crate::process::{Io, Output};
-use crate::site::{self, TRUNK};
-use crate::traffic::{BROADCAST, Frame};
+use crate::site::{self, HOSTS, TRUNK};
+use crate::traffic::{BROADCAST, FABRIC, Frame};
 
 #[derive(Debug)]
 pub(crate) struct Image {
@@ -75,6 +78,19 @@ pub(crate) struct Workers {
     pub(crate) macs: BTreeMap<(Fid, u8), BridgePortId>,
     /// The MACs to which a frame has arrived on the trunk since they were announced.
     pub(crate) reached: BTreeSet<(Fid, u8)>,
+    pub(crate) versions: BTreeMap<(Fid, u8), Version>,
+    /// Standby trunks listen only in the modes with segments.
+    pub(crate) has_segments: bool,
+    /// When a standby trunk last dropped a broadcast of each VLAN and MAC, other than an announcement.
+    pub(crate) on_standby: BTreeMap<(usize, u8), Duration>,
+    /// When a bridge last received one.
+    pub(crate) in_bridge: BTreeMap<(usize, u8), Duration>,
+    /// The numbers of the frames that a VTEP may have flooded, and that have entered the MLAG here.
+    pub(crate) entered: BTreeSet<u32>,
+    /// The other hosts that send frames into the MLAG.
+    pub(crate) serving: Vec<usize>,
+    /// The sender's location, the VLAN and the destination of each stray frame since the last report.
+    pub(crate) strays: BTreeSet<(usize, usize, u8)>,
     pub(crate) copies: Vec<FrameCopy>,
     pub(crate) vids: [VlanId; 2],
 }
@@ -95,6 +111,28 @@ impl Image {
     pub(crate) fn port_to(&self, fid: Fid, host: usize) -> Option<BridgePortId> {
         let vni = self.tables.underlay.vnis.values().find(|vni| vni.fid == fid)?;
         vni.bridge_ports.get(&self.peer(host)?).copied()
+    }
+
+    fn port_into(&self, vlan: usize, key: &BridgePortKey) -> Option<BridgePortId> {
+        self.numbering.bridge_port_id(self.numbering.domain_of(self.fids[vlan]?)?.0, key)
+    }
+
+    pub(crate) fn segment_port(&self, vlan: usize) -> Option<BridgePortId> {
+        let (gateway_bridge, vid) = ("gw".parse().unwrap(), site::vids()[vlan]);
+        self.port_into(vlan, &BridgePortKey::Segment { gateway_bridge, vid, inner_vid: None })
+    }
+
+    /// The bridge port that a trunk has to itself while it forwards under spanning tree.
+    pub(crate) fn trunk_port(&self, vlan: usize, trunk: &Name) -> Option<BridgePortId> {
+        let (trunk, vid) = (trunk.clone(), site::vids()[vlan]);
+        self.port_into(vlan, &BridgePortKey::Trunk { trunk, vid, inner_vid: None })
+    }
+
+    /// The bridge port on which a frame of `host` enters if it is marked with `segment`.
+    fn ingress_port(&self, fid: Fid, host: usize, segment: SegmentId) -> Option<BridgePortId> {
+        let (sender, peer) = (self.port_to(fid, host)?, self.peer(host)?);
+        let vni = self.tables.underlay.vnis.values().find(|vni| vni.fid == fid)?;
+        Some(vni.segments.get(&segment).and_then(|one| one.ingress_port(peer)).unwrap_or(sender))
     }
 }
 
@@ -125,6 +163,9 @@ impl Workers {
     pub(crate) fn receive(&mut self, io: &mut Io<'_>, ingress: Ingress, frame: Frame) {
         let image = Rc::clone(&self.images[io.random.pick(&[0, 1])]);
         let Some(inside) = self.classify(io, &image, ingress, frame) else { return };
+        if frame.destination == BROADCAST {
+            self.in_bridge.insert((frame.vlan, frame.source), io.own);
+        }
         let is_tentative =
             inside.mark.is_redirected && !inside.mark.is_flooded && frame.destination == BROADCAST;
         let is_elsewhere = |at: &BridgePortId| {
@@ -134,7 +175,7 @@ impl Workers {
             return;
         }
         if is_tentative || !inside.mark.is_redirected {
-            self.macs.insert((inside.fid, frame.source), inside.from);
+            self.learn(io.now, &image, (inside.fid, frame.source), inside.from);
         }
         self.forward(io, inside);
     }
@@ -161,12 +202,8 @@ impl Workers {
                 }
             }
             Ingress::Tunnel(host, mark) => {
-                let (fid, peer) = (image.fids[frame.vlan]?, image.peer(host)?);
-                let sender = image.port_to(fid, host)?;
-                let vni = image.tables.underlay.vnis.values().find(|vni| vni.fid == fid)?;
-                let segment =
-                    vni.segments.get(&mark.segment).and_then(|one| one.ingress_port(peer));
-                let from = segment.unwrap_or(sender);
+                let fid = image.fids[frame.vlan]?;
+                let from = image.ingress_port(fid, host, mark.segment)?;
                 return Some(Inside { image, frame, fid, from, by_tunnel: Some(host), mark });
             }
         };
@@ -180,6 +217,12 @@ impl Workers {
                 Some(Inside { image, frame, fid, from: bridge_port, by_tunnel: None, mark })
             }
             _ => {
+                if is_trunk {
+                    self.record_stray(FABRIC, frame);
+                    if self.has_segments && frame.destination == BROADCAST && frame.number > 0 {
+                        self.on_standby.insert((frame.vlan, frame.source), io.own);
+                    }
+                }
                 let bytes = frame.to_bytes(Some(self.vids[frame.vlan]));
                 self.copy(image, FrameOutcome::Standby(TRUNK), BridgePortRef::NONE, bytes);
                 None
@@ -210,6 +253,9 @@ impl Workers {
 
     fn forward(&mut self, io: &mut Io<'_>, inside: Inside<'_>) {
         let Inside { image, frame, fid, from, by_tunnel, mark } = inside;
+        if self.is_merged(io, inside) {
+            return;
+        }
         let Some(to) = self.lookup(&inside) else { return self.flood(io, inside) };
         match image.route(fid, to) {
             _ if to == from => {}
@@ -226,6 +272,9 @@ impl Workers {
                     let mark = Mark { is_redirected: true, ..mark };
                     return self.send(io, Inside { mark, ..inside }, to);
                 }
+                if let Some(vtep) = by_tunnel.filter(|sender| *sender >= HOSTS) {
+                    self.record_stray(vtep, frame);
+                }
                 let copies = if mark.is_flooded { Copies::Elsewhere } else { Copies::OnlyHere };
                 self.copy(
                     image,
@@ -238,11 +287,38 @@ impl Workers {
         }
     }
 
+    /// Lets the unicast that a VTEP may have flooded enter an MLAG once: other hosts redirect it to the DF, which drops
+    /// all copies but the first. Returns whether that was the end of the frame here.
+    fn is_merged(&mut self, io: &mut Io<'_>, inside: Inside<'_>) -> bool {
+        let Inside { image, frame, fid, by_tunnel, mark, .. } = inside;
+        let table = &image.tables.fids[fid.index()];
+        let Some(&(port, df)) = table.mlag_ports.first() else { return false };
+        let redirected = Mark { is_redirected: true, ..Mark::default() };
+        let (is_direct, to) = (by_tunnel.is_some_and(|from| from >= HOSTS), self.lookup(&inside));
+        if frame.destination == BROADCAST
+            || !is_direct && mark != redirected
+            || to.is_some_and(|to| to != port)
+        {
+            return false;
+        }
+        let serves =
+            |df: &_| self.serving.iter().any(|host| image.port_to(fid, *host) == Some(*df));
+        match df.filter(|df| is_direct && to.is_some() && !table.takes_floods(port) && serves(df)) {
+            Some(df) => {
+                self.send(io, Inside { mark: redirected, ..inside }, df);
+                true
+            }
+            None => !self.entered.insert(frame.number),
+        }
+    }
+
     fn flood(&mut self, io: &mut Io<'_>, inside: Inside<'_>) {
         let Inside { image, frame, fid, from, by_tunnel, mark } = inside;
         let is_tunnel =
             |bridge_port| matches!(image.route(fid, bridge_port), BridgePortRoute::Tunnel { .. });
-        let is_alone = is_tunnel(from) && !mark.is_flooded && frame.destination != BROADCAST;
+        let is_from_host = by_tunnel.is_none_or(|sender| sender < HOSTS);
+        let is_alone =
+            is_tunnel(from) && is_from_host && !mark.is_flooded && frame.destination != BROADCAST;
         let copies = if is_alone { Copies::OnlyHere } else { Copies::Elsewhere };
         self.copy(
             image,

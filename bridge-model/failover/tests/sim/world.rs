@@ -17,14 +17,15 @@ use crate::disk::Disk;
 use crate::faults::{Class, Fault, Kind, POWER_OFF, Plan};
 use crate::forwarders::Forwarders;
 use crate::gaps::{Bound, Gaps};
-use crate::paths::Message;
 use crate::process::{Io, Output, Process, Task};
 use crate::silence::NextHops;
+use crate::silent_hosts::{self, SilentHosts};
 use crate::site::{self, Arbitration, HOSTS, VOTERS, WITNESS};
 use crate::status::Untruth;
 use crate::support::{Clock, MS, Random};
 use crate::traffic::{self, BROADCAST, FABRIC, Frame, Ledger, SERVER, Switch};
 use crate::tree::{self, Payload, Switches};
+use crate::vteps::Vtep;
 use crate::workers::Ingress;
 
 /// The environment as a process observes it at a tick.
@@ -57,6 +58,7 @@ pub(crate) enum SimEvent {
     /// A frame reaches the switch by a port.
     Switch(usize, Frame),
     Tree(tree::Event),
+    Silent(silent_hosts::Event),
     Traffic,
     Storm,
     Forge,
@@ -95,6 +97,8 @@ pub(crate) struct World {
     pub(crate) switch: Switch,
     /// They replace `switch` if the plan has a tree.
     pub(crate) switches: Switches,
+    pub(crate) vteps: [Vtep; 2],
+    pub(crate) silent: SilentHosts,
     pub(crate) ledger: Ledger,
     /// The MAC of each VM, and the time at which the VM stops sending.
     vms: Vec<(u8, u64)>,
@@ -140,6 +144,8 @@ impl World {
             clusters: Vec::new(),
             trunk_claims: Vec::new(),
             switch: Switch::default(),
+            vteps: Default::default(),
+            silent: SilentHosts::default(),
             ledger: Ledger::default(),
             vms,
             forwarders: Forwarders::default(),
@@ -163,6 +169,7 @@ impl World {
         for fault in world.plan.faults.clone() {
             world.schedule(fault);
         }
+        world.plan_silent_hosts();
         if let Some(setup) = world.plan.tree {
             world.note(format!("{setup:?}"));
             world.at(0, SimEvent::Tree(tree::Event::Tick));
@@ -211,6 +218,7 @@ impl World {
                 SimEvent::Switch(port, frame) if self.is_flood_blocked(port, frame) => {}
                 SimEvent::Switch(port, frame) => self.switch(port, frame),
                 SimEvent::Tree(event) => self.run_tree(event),
+                SimEvent::Silent(event) => self.run_silent_hosts(event),
                 SimEvent::Traffic => self.send_traffic(),
             }
         }
@@ -231,6 +239,10 @@ impl World {
 
     pub(crate) fn data_plane(&self, host: usize) -> Option<&DataPlane> {
         self.hosts[host].process.as_ref()?.data_plane.as_ref()
+    }
+
+    pub(crate) fn data_plane_mut(&mut self, host: usize) -> Option<&mut DataPlane> {
+        self.hosts[host].process.as_mut()?.data_plane.as_mut()
     }
 
     pub(crate) fn kill(&mut self, host: usize) {
@@ -262,13 +274,12 @@ impl World {
         // VMs announce themselves when their ports come up.
         for vm in traffic::vms(host).filter(|_| has_workers) {
             for vlan in 0..2 {
-                let frame = Frame { vlan, source: vm, destination: BROADCAST, number: 0 };
-                self.soon(
-                    20 * MS,
-                    30 * MS,
-                    SimEvent::Task(host, None, Task::Frame(Ingress::Vm, frame)),
-                );
+                let task = Task::Frame(Ingress::Vm, Frame::announcement(vlan, vm));
+                self.soon(20 * MS, 30 * MS, SimEvent::Task(host, None, task));
             }
+        }
+        if has_workers {
+            self.soon(20 * MS, 30 * MS, SimEvent::Silent(silent_hosts::Event::PortsUp(host)));
         }
     }
 
@@ -330,9 +341,7 @@ impl World {
         for output in std::mem::take(&mut io.outputs) {
             match output {
                 Output::ToMember(event) => process.send_to_member(&mut io, event),
-                Output::TrunkReport(to, report) => {
-                    process.paths.send(&mut io, to, Message::TrunkReport(report));
-                }
+                Output::ToSibling(to, message) => process.paths.send(&mut io, to, message),
                 output => outputs.push(output),
             }
         }
@@ -365,6 +374,7 @@ impl World {
             Output::Propose(action) => {
                 self.soon(MS, 5 * MS, SimEvent::Propose(host, run, action));
             }
+            Output::Trunk(_, frame) if self.switch_misses(frame) => {}
             Output::Trunk(id, frame) if self.plan.tree.is_some() => {
                 self.leave_host(host, id, Payload::Data(frame));
             }
@@ -378,24 +388,47 @@ impl World {
             Output::Probe(_, probe) => self.flood_probe(host, probe),
             Output::Withdrawn => self.withdrawals.push(host),
             Output::Restored => self.restored_at = Some(self.now),
-            Output::Flushed => self.withdraw_looped_macs(host),
+            Output::Flushed => {
+                self.silent.flushed_at[host] = Some(self.now);
+                self.withdraw_looped_macs(host);
+            }
             Output::Tunnel(to, mark, frame) => self.tunnel(host, to, mark, frame),
+            Output::Relayed(frame) => self.ledger.update(frame, |sent| sent.is_relayed = true),
+            Output::Announced(mac) => self.note_announcement(host, mac),
             Output::Vm(frame) => self.ledger.arrive(host, frame),
             Output::Write(write) => self.write(host, write),
             Output::Step if host < VOTERS => self.count_step(),
             Output::TookOver(takeover) => self.takeovers.push((host, *takeover)),
             Output::Note(line) => self.note(format!("h{host}: {line}")),
-            Output::Trunk(..) | Output::Step | Output::ToMember(_) | Output::TrunkReport(..) => {}
+            Output::Trunk(..) | Output::Step | Output::ToMember(_) | Output::ToSibling(..) => {}
         }
     }
 
-    pub(crate) fn send(&mut self, vlan: usize, source: u8, destination: u8) {
-        let frame = self.ledger.number(self.now, vlan, source, destination);
-        match traffic::location(source) {
+    /// Sends a frame between end hosts that never move, and returns its index in the ledger.
+    pub(crate) fn send(&mut self, vlan: usize, source: u8, destination: u8) -> usize {
+        let [from, to] = [source, destination].map(|mac| (mac, traffic::location(mac)));
+        self.send_between(vlan, from, to)
+    }
+
+    /// Sends a frame that is [apart](traffic::Sent::is_apart), between two MACs at their locations.
+    pub(crate) fn send_apart(&mut self, vlan: usize, from: (u8, usize), to: (u8, usize)) -> usize {
+        let index = self.send_between(vlan, from, to);
+        self.ledger.0[index].is_apart = true;
+        index
+    }
+
+    fn send_between(&mut self, vlan: usize, from: (u8, usize), to: (u8, usize)) -> usize {
+        let frame = self.ledger.number(self.now, vlan, from, to);
+        match from.1 {
+            at if self.plan.tree.is_some() && tree::SERVERS.contains(&at) => {
+                self.send_from_server(at, frame);
+            }
             FABRIC => self.switch(FABRIC, frame),
-            location if self.is_external(location) => self.send_to_anycast(frame),
+            at if self.plan.learning_vteps().contains(&at) => self.reach_vtep(at, at, frame),
+            at if self.is_external(at) => self.send_to_anycast(frame),
             host => self.run_task(host, None, Task::Frame(Ingress::Vm, frame)),
         }
+        self.ledger.0.len() - 1
     }
 
     /// Sends one frame between the server and a VM. VMs fall silent one by one, so the switch cannot rely on learning
@@ -415,7 +448,7 @@ impl World {
             _ => 2600,
         };
         if self.now < self.plan.last_change() + self.plan.scaled(lasts) {
-            let pause = if self.plan.class.is_about_leases() { 2 } else { 6 };
+            let pause = if self.plan.class.is_about_leases() && !self.is_calm() { 2 } else { 6 };
             self.soon(0, self.plan.scaled(pause), SimEvent::Traffic);
         }
     }

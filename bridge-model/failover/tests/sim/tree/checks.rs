@@ -11,7 +11,7 @@ use crate::classes::run_seeds;
 use crate::faults::{Class, Kind};
 use crate::site::{self, Arbitration, HOSTS, Layout};
 use crate::support::MS;
-use crate::traffic::{self, BROADCAST, Sent};
+use crate::traffic::{self, BROADCAST, Frame, Sent};
 use crate::world::World;
 
 /// The host that has only VMs.
@@ -21,14 +21,9 @@ const LOCATIONS: [usize; 3] = [SERVERS[0], SERVERS[1], COMPUTE];
 const LONGEST_HOLD_DOWN: u64 = 64_000;
 
 impl World {
-    fn speak(&mut self, vlan: usize, source: u8, destination: u8) {
-        match SERVERS.iter().position(|at| *at == traffic::location(source)) {
-            Some(switch) => {
-                let frame = self.ledger.number(self.now, vlan, source, destination);
-                self.reach_switch(switch, EDGE, Payload::Data(frame));
-            }
-            None => self.send(vlan, source, destination),
-        }
+    pub(crate) fn send_from_server(&mut self, location: usize, frame: Frame) {
+        let switch = SERVERS.iter().position(|at| *at == location).unwrap();
+        self.reach_switch(switch, EDGE, Payload::Data(frame));
     }
 
     /// Sends one frame. Only the first end host of a location talks, so the MACs of the others can go stale.
@@ -36,14 +31,16 @@ impl World {
         let [source, other] = [(); 2].map(|()| traffic::vms(self.random.pick(&LOCATIONS)).start);
         let (vlan, destination) =
             (self.random.pick(&[0, 1]), if source == other { BROADCAST } else { other });
-        self.speak(vlan, source, destination);
+        self.send(vlan, source, destination);
     }
 
     /// Sends to each end host of two locations from the other location, and describes a frame that is lost.
     pub(super) fn loss(&mut self, vlan: usize, [one, other]: [usize; 2]) -> Option<String> {
         let first = self.ledger.0.len();
         for (from, to) in [(one, other), (other, one)] {
-            traffic::vms(to).for_each(|mac| self.speak(vlan, traffic::vms(from).start, mac));
+            for mac in traffic::vms(to) {
+                self.send(vlan, traffic::vms(from).start, mac);
+            }
         }
         let sent = first..self.ledger.0.len();
         self.run_until(self.now + 2 * MS);
@@ -196,7 +193,9 @@ fn check_period(world: &mut World, period: std::ops::Range<u64>, status_from: u6
         }
     }
     for mac in LOCATIONS.into_iter().flat_map(traffic::vms) {
-        (0..2).for_each(|vlan| world.speak(vlan, mac, BROADCAST));
+        for vlan in 0..2 {
+            world.send(vlan, mac, BROADCAST);
+        }
     }
     Ok(())
 }

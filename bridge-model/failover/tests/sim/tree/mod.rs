@@ -24,7 +24,7 @@ use crate::world::World;
 /// The port of the cable between the switches. Faults of that cable and of the switches have this index for a host.
 const DIRECT: usize = 2;
 /// The location index of each switch's servers. The witness has no VMs, so its index is free.
-const SERVERS: [usize; 2] = [FABRIC, WITNESS];
+pub(crate) const SERVERS: [usize; 2] = [FABRIC, WITNESS];
 
 /// A frame on a cable. A claim comes with the index of its VLAN.
 #[derive(Clone, Debug)]

@@ -55,6 +55,16 @@ impl Switches {
         ports.get(port).map_or(State::Forwarding, |port| port.state)
     }
 
+    /// The locations of the servers among which a switch has a MAC.
+    pub(crate) fn edges_with(&self, vlan: usize, mac: u8) -> impl Iterator<Item = usize> {
+        let has = move |switch: &usize| self.macs.get(&(*switch, vlan, mac)) == Some(&EDGE);
+        (0..2).filter(has).map(|switch| SERVERS[switch])
+    }
+
+    pub(crate) fn leave_edges(&mut self, vlan: usize, mac: u8) {
+        self.macs.retain(|&(_, of, known), port| (of, known, *port) != (vlan, mac, EDGE));
+    }
+
     pub(super) fn is_guarded(&self, switch: usize, port: usize, vlan: usize) -> bool {
         self.trees[vlan % self.trees.len()][switch].ports[port].is_guarded
     }

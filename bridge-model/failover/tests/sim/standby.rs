@@ -1,0 +1,37 @@
+//! Corrects the MAC table by the broadcasts that a standby trunk has heard in a gap.
+
+use failover::announce::MacSide;
+use failover::standby_trunk::{Correction, StandbySighting};
+
+use crate::data_plane::DataPlane;
+use crate::process::{Io, Output};
+use crate::site;
+
+impl DataPlane {
+    pub(crate) fn correct_macs(&mut self, io: &mut Io<'_>) {
+        let gaps = self.gateway.take_gaps(io.own);
+        for ((vlan, mac), at) in std::mem::take(&mut self.workers.on_standby) {
+            let vid = site::vids()[vlan];
+            let Some(gap) = gaps.iter().find(|gap| gap.vids.contains(vid)) else {
+                self.workers.on_standby.insert((vlan, mac), at);
+                continue;
+            };
+            let ago = |at: &_| io.own.saturating_sub(*at);
+            let in_bridge = self.workers.in_bridge.get(&(vlan, mac)).map(ago);
+            let sighting = StandbySighting { on_trunk: ago(&at), in_bridge };
+            let side = self.side_of(vlan, mac);
+            let correction = side.and_then(|side| sighting.correction(ago(&gap.began), side));
+            let Some((correction, fid)) = correction.zip(self.published.fids[vlan]) else {
+                continue;
+            };
+            io.outputs.push(Output::Note(format!("corrects {mac:#x}: {correction:?}")));
+            self.workers.macs.remove(&(fid, mac));
+            if correction == Correction::ToSegment {
+                self.recent.insert((vlan, mac), MacSide::Vlan(vid));
+                if let Some(port) = self.published.segment_port(vlan) {
+                    self.workers.learn_here(io.now, (fid, mac), port);
+                }
+            }
+        }
+    }
+}
