@@ -22,6 +22,7 @@ from ..parts import IS_THOROUGH
 from ..tally import clock
 from ..writer import Writer, missing
 from .chaos_faults import KINDS
+from .chaos_migrants import Migrants
 from .chaos_status import PASSING, StatusJudge, contradictions, is_out_of_step, quote
 from .pair import GATEWAYS
 from .rack import LEASE_SECONDS, PATIENCE, ROLES, VIDS
@@ -31,7 +32,7 @@ _MAX_FAILURES = 10
 _LOG_LINES = 150  # of each member, for a failure
 _KEPT_WRITES = 30  # older ones are deleted once verified, so that the site stays small
 _KEPT_SNAPSHOTS = 4
-_SILENT_TENANTS = ("blue", "grey")
+_SILENT_TENANTS = ("green", "blue", "grey")
 # Status may contradict the frames for less than this. The short run shares its CPUs with other tests.
 _STATUS_SECONDS = 10 if IS_THOROUGH else 30
 # Most states end too soon for that limit, so a long run stays in some of them.
@@ -61,12 +62,18 @@ class Chaos:
     def __init__(self, rack):
         self.rack = rack
         self.draw = random.Random(0)
+        self._migrations = random.Random(0)  # apart from `draw`, so that they change no fault
         self.steps = []
         self.snapshots = {name: [] for name in ROLES}
         self._deleted_writes = 0
         self._strays_before_move = None
         self._may_stop = False
+        self._lost_vms = set()
         rack.form(silent=_SILENT_TENANTS)
+        rack.introduce_silent_hosts()
+        # On two switches, the streams' places are the only ports for end hosts.
+        self.migrants = None if hasattr(rack, "protocol") else Migrants(rack)
+        self._add_migrants(3)
         self.judge = StatusJudge(rack, _STATUS_SECONDS)
         self.writer = Writer(rack.gateways.values(), [os.environ["SLUICE"]], interval=1.5, timeout=2)
         rack.lab.on_close(self.writer.stop)
@@ -75,6 +82,21 @@ class Chaos:
 
     def note(self, step):
         self.steps.append((time.time(), step))
+
+    def _add_migrants(self, count):
+        if self.migrants:
+            self.note(f"new silent hosts: {', '.join(str(self.migrants.appear(self._migrations)) for _ in range(count))}")
+
+    def migrate(self):
+        """A silent host changes sides now. Some gateway has to receive its frames there."""
+        if self.migrants and (host := self.migrants.migrate(self._migrations)):
+            self.note(f"a silent host migrates: {host}")
+
+    def lose_vms(self, *tenants):
+        """These tenants' VMs are gone with their host or their bridge. The next ones boot after the repair."""
+        self._lost_vms.update(tenants)
+        if self.migrants:
+            self.migrants.forget(*tenants)
 
     def forwarder(self):
         return self.rack.forwarders()[self.draw.choice(list(VIDS))]
@@ -121,6 +143,8 @@ class Chaos:
     def expect_traffic(self, lasting=0.3):
         if not self.rack.flows(lasting):
             raise LabError("traffic does not return")
+        if self.migrants:
+            self.migrants.expect_reached()
         self._dwell()
 
     def expect_traffic_except(self, pathless, is_visible=False):
@@ -174,6 +198,10 @@ class Chaos:
         self.expect_traffic()
         self.judge.pathless = ()
         self.rack.wait_redundant()
+        if self._lost_vms:
+            self.rack.introduce_silent_hosts(self._lost_vms)
+            self._lost_vms.clear()
+        self._add_migrants(1)
         self.expect_true_status("redundant")
         if not wait_until(lambda: len(self.writer.acknowledged) > before, PATIENCE):
             raise LabError("no write is acknowledged")
@@ -191,11 +219,11 @@ class Chaos:
     def play(self, title, kind, draw):
         """Injects one fault, repairs it and reports the verdict. True if it passed."""
         rack, began = self.rack, time.time()
-        self.draw, self.steps = draw, []
+        self.draw, self._migrations, self.steps = draw, random.Random(title), []
         offsets = {name: log.stat().st_size for name, log in rack.logs().items()}
         problems, gap, self._may_stop = [], "", False
         try:
-            rack.introduce_silent_hosts(with_vms=rack.is_forgetting_silent_vms())
+            rack.introduce_silent_hosts(with_vms_of=())
             first, rows = rack.streams.mark(), KINDS[kind].gap  # by then they are learned
             KINDS[kind].inject(self)
             if self._may_stop:

@@ -40,8 +40,10 @@ def _crash(chaos, name):
     chaos.note(f"{name} is killed")
     chaos.rack.kill(name)
     if name == COMPUTE:
+        chaos.lose_vms(*(tenant for tenant in VIDS if tenant not in chaos.rack.ON_VTEP))
         chaos.expect_traffic_or_alarm()
     else:
+        chaos.migrate()
         chaos.expect_traffic()
 
 
@@ -61,6 +63,7 @@ def _boot(chaos, name, how="boots"):
 def _flap_trunk(chaos, name):
     chaos.note(f"the trunk of {name} is cut")
     plug = chaos.rack.unplug(name)
+    chaos.migrate()
     chaos.expect_traffic()
     if chaos.chance(0.5):  # otherwise the flap is short
         chaos.expect_true_status("no-backup")
@@ -83,6 +86,7 @@ def kill(chaos):
 def stop(chaos):
     name = chaos.victim(WITNESS)
     chaos.note(f"{name} stops")
+    chaos.migrate()
     chaos.rack.shut_down(name)
     chaos.expect_traffic()
     chaos.keep_snapshot(name)
@@ -119,6 +123,7 @@ def stall(chaos):
 def drain(chaos):
     name = chaos.victim()
     chaos.note(f"{name} is drained")
+    chaos.migrate()
     chaos.rack.change(sibling(name), "drain", name)
     chaos.expect_traffic()
     chaos.expect_true_status("no-backup")
@@ -275,6 +280,10 @@ def missing_vlan(chaos):
 
 # The external VTEP.
 
+def _ways_of_vtep(rack):
+    return {way for way in rack.streams.ways if TENANT in way.split()}
+
+
 @fault(1, _ONE_SWITCH)
 def vtep_reboot(chaos):
     """At times the forwarder changes meanwhile, which the VTEP misses."""
@@ -282,7 +291,7 @@ def vtep_reboot(chaos):
     name = rack.forwarders()[TENANT]
     chaos.note("the VTEP is off")
     rack.fabric.set_link(rack.vtep.leg.name, up=False)
-    chaos.expect_traffic_except({way for way in rack.streams.ways if TENANT in way.split()}, is_visible=True)
+    chaos.expect_traffic_except(_ways_of_vtep(rack), is_visible=True)
     if chaos.chance(0.5):
         chaos.note(f"{name} is drained and returns")
         rack.change(sibling(name), "drain", name)
@@ -295,6 +304,26 @@ def vtep_reboot(chaos):
 def vtep_forgets(chaos):
     chaos.note("the VTEP runs its script again, and floods until it has learned")
     chaos.rack.vtep.run_script()
+
+
+@fault(1, _ONE_SWITCH, gap=("takeover", "missed announcement"))
+def vtep_misses(chaos):
+    """The VTEP keeps its entries, and receives none of the first announcements."""
+    rack = chaos.rack
+    name, is_drained = rack.forwarders()[TENANT], chaos.chance(0.5)
+    chaos.note(f"the VTEP receives nothing while {name} is {'drained' if is_drained else 'killed'}")
+    chaos.judge.pathless = _ways_of_vtep(rack)
+    with dropping(rack.fabric.space, rack.vtep.leg.name, DROP_ALL, (TO_TRUNK,)):
+        if is_drained:
+            rack.change(sibling(name), "drain", name)
+        else:
+            rack.kill(name)
+        chaos.linger(2.5, 3)
+    chaos.expect_traffic()
+    if is_drained:
+        rack.change(sibling(name), "undrain", name)
+    else:
+        rack.boot(name)
 
 
 @fault(2, _ONE_SWITCH)
@@ -511,7 +540,8 @@ def new_cluster(chaos):
     chaos.note(f"{survivor} founds a new cluster")
     rack.found_anew(survivor)
     rack.reinstall(COMPUTE, survivor)
-    # No host that has seen the silent VMs is left to announce them, and a switch may still have them on its old port.
+    # No running host has seen any silent host, and a switch may still have one on its old port.
+    chaos.lose_vms(*VIDS)
     rack.introduce_silent_hosts()
     chaos.expect_traffic()
     chaos.note("the old majority boots")
@@ -538,6 +568,7 @@ def vni_reuse(chaos):
         heal = rack.cut(name)
         chaos.linger(0, 2)
         if chaos.chance(0.5):
+            chaos.lose_vms(*tenants)
             chaos.note(f"{one} and {other} are deleted")
             rack.change(through, "delete", "--allow-missing", *(
                 path for tenant in tenants

@@ -8,10 +8,8 @@ import json
 import os
 import shutil
 import signal
-import time
 from pathlib import Path
 
-from .. import numbered
 from ..disk import Disk
 from ..gateway import Gateway
 from ..netns import LabError, run, wait_until
@@ -28,7 +26,6 @@ PATIENCE = 45.0  # seconds; bounds a hang
 LEASE_SECONDS = 0.5  # on the rack's timers
 HOLD_SECONDS = 2.0  # the hold time of claims on the rack's timers
 _FIRST_SILENT = 128  # station numbers below it belong to streams
-_SILENT_SECONDS = 180  # leaves a fault two minutes of the ageing time
 _NOT_REDUNDANT = {"SINGLE_FAILURE", "NO_FAILOVER", "MEMBER_SILENT", "FORWARDING_ALONE", "DRAINED", "LAG_MEMBER_OUT",
                   "LINK_DOWN", "TUNNEL_DOWN", "TUNNEL_NO_ROUTE", "NEIGHBOR_UNRESOLVED", "LEASE_LOST", "VTEPS_MISSING"}
 
@@ -58,8 +55,8 @@ class Rack(Pair):
         self.witness = None
         self._snapshots = 0
         self._judged = 0
+        self._silent_tenants = ()
         self._silent_hosts = {}  # station: a stream that is sent from the same place
-        self._vms_spoke = 0.0
         super().__init__(report)
 
     def _host(self, name, number):
@@ -86,7 +83,9 @@ class Rack(Pair):
         return self.cables()
 
     def tenants(self, *names):
-        return {"bridges": [{"name": name, "vni": self.vnis[name]} for name in names],
+        # A long run outlasts the ten minutes for which a MAC is announced after it has aged.
+        ageing = {name: {"ageing": "24h"} for name in self._silent_tenants}
+        return {"bridges": [{"name": name, "vni": self.vnis[name], **ageing.get(name, {})} for name in names],
                 "accessPorts": [{"name": name, "bridge": name, "host": COMPUTE, "interface": name}
                                 for name in names if name not in self.ON_VTEP],
                 "vlanLinks": [{"gatewayBridge": "gw", "vid": VIDS[name], "bridge": name} for name in names]}
@@ -156,6 +155,7 @@ class Rack(Pair):
     def form(self, witness=True, silent=()):
         """Forms the cluster and starts the streams. Unicast of the tenants in `silent` goes to end hosts that send none."""
         first, second = GATEWAYS
+        self._silent_tenants = silent
         self.boot(*self.HOSTS)
         self.gateways[first].cli("cluster", "init")
         self.gateways[first].apply(json.dumps({"failover": self.TIMERS}))
@@ -267,20 +267,12 @@ class Rack(Pair):
                 ways[name] = dataclasses.replace(way, to=station)
         self.streams = Tally(self.lab, "streams", ways, places, self.PER_SECOND)
 
-    def introduce_silent_hosts(self, *, with_vms=True):
-        """Each sends one frame. Flooding would reach an unknown host, whatever the gateways announce."""
+    def introduce_silent_hosts(self, with_vms_of=VIDS):
+        """The servers, and the VMs of these tenants, send one frame. Flooding would reach an unknown host, whatever the
+        gateways announce."""
         for station, way in self._silent_hosts.items():
-            if with_vms or way.vid is not None:
+            if way.vid is not None or any(way.vlan == VIDS[tenant] for tenant in with_vms_of):
                 introduce(*way.source, station, way.vid)
-        if with_vms:
-            self._vms_spoke = time.monotonic()
-
-    def is_forgetting_silent_vms(self) -> bool:
-        """Whether their own host lacks one of their MACs, or soon will by ageing. No gateway announces such a MAC, while a
-        switch may still have it on the former trunk."""
-        vms = {numbered.address(station) for station, way in self._silent_hosts.items() if way.vid is None}
-        known = {entry["mac"] for entry in self.gateways[COMPUTE].macs()}
-        return not vms <= known or time.monotonic() - self._vms_spoke > _SILENT_SECONDS
 
     def traffic(self):
         trunks = {f"trunk of {name}": Place(self.segment, name, None) for name in GATEWAYS}

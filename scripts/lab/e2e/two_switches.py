@@ -11,7 +11,7 @@ blocks the east switch's ports to the gateways. A switch port has the name of it
 import dataclasses
 import functools
 import types
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 
 from ..deaf import deafen
 from ..foreign import OpenVswitch
@@ -175,8 +175,8 @@ class RingRack(Rack):
 
     # Traffic.
 
-    def introduce_silent_hosts(self, *, with_vms: bool = True) -> None:
-        super().introduce_silent_hosts(with_vms=with_vms)
+    def introduce_silent_hosts(self, with_vms_of: Collection[str] = VIDS) -> None:
+        super().introduce_silent_hosts(with_vms_of)
         if self.protocol is Rstp:
             # When a port opens, Open vSwitch learns there the source of the frame that created its flow for dropping.
             self.streams.mark()
