@@ -143,6 +143,11 @@ impl World {
         if before.is_some_and(|one| now < one.since + self.plan.scaled(SHORTEST_STAY)) {
             return;
         }
+        // A VM announces itself when its host starts. A frame in the VLAN right after that would pass for the copy.
+        let has_just_started = |at: usize| at < HOSTS && now < self.hosts[at].started + 150 * MS;
+        if before.is_some_and(|one| has_just_started(one.location)) {
+            return;
+        }
         let vteps = self.plan.vteps();
         let overlay = self.plan.layout.forwarding_hosts().chain(vteps.clone()).chain(vteps);
         let overlay: Vec<usize> =
