@@ -271,7 +271,7 @@ drop_reasons! {
         "Find the sender in the sample frame and repair its tunnel configuration.";
     TunnelBadChecksum = "tunnel_bad_checksum", Tunnel, Attack,
         "An outer checksum (IPv4 header, UDP or GRE) is wrong, or is zero over IPv6 where the zone does not allow that.",
-        "Look for a failing cable or NIC on the underlay. For a zero checksum over IPv6, set `udpChecksum: zero` on the zone or make the sender compute it.";
+        "Look for a failing cable or NIC on the underlay. With `af_xdp` on a veth, run `ethtool -K PEER tx off` at its far end. For a zero checksum over IPv6, set `udpChecksum: zero` on the zone or make the sender compute it.";
     TunnelFragment = "tunnel_fragment", Tunnel, Config,
         "A fragment on the underlay was not reassembled: the rest of its packet did not arrive, it repeats or overlaps another fragment, it is not part of a peer's tunnel packet, or the zone has `fragmentation: off`.",
         "Look for loss, or a filter that drops fragments, on the underlay. To avoid fragments, raise the MTU of the underlay or lower that of the end hosts; `sluice tunnels` shows the MTU that fits.";

@@ -3,6 +3,9 @@
 //! The kernel spends about as much time on a super-frame as on one frame, so consecutive frames of a flow are
 //! [merged](crate::offload::Leader). The socket bypasses the queueing discipline, and there the kernel refuses a
 //! super-frame that the device cannot segment. Its frames then leave one by one.
+//!
+//! Frames that wait at a slow port behind a veth stay charged to the socket. That port's queue counts packets, so
+//! super-frames would fill the socket and stop all its traffic. Nothing is merged while the socket has a backlog.
 
 use super::socket::Outgoing;
 use super::{Open, add};
@@ -17,6 +20,8 @@ use std::sync::Arc;
 const MERGING_KERNEL: [u32; 2] = [6, 1];
 /// The most frames for which a refusal stops merging. The kernel counts each refusal as a drop of the interface.
 const LONGEST_PAUSE: usize = 1 << 20;
+/// The socket has a backlog from this fraction of its buffer on. The rest holds a full queue of single frames.
+const BACKLOG_DIVISOR: libc::c_int = 8;
 
 /// One message to the kernel: a super-frame, or `None` for a single frame.
 #[derive(Debug)]
@@ -38,6 +43,7 @@ pub(crate) struct Sender {
     /// The interface's MAC, which is the source of the host's tunnel packets. `None` if nothing is merged.
     own: Option<[u8; 6]>,
     pauses: [Pause; Leader::SHAPES],
+    max_backlog: libc::c_int,
 }
 
 /// Stops the merging of one shape of frames after a refusal. The cause may be a full ring, or a setting that changes,
@@ -69,7 +75,8 @@ impl Sender {
         let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
         let numbers = release.split(['.', '-']).map_while(|part| part.trim().parse::<u32>().ok());
         let own = numbers.ge(MERGING_KERNEL).then_some(mac);
-        Self { open, own, pauses: [Pause::default(); Leader::SHAPES] }
+        let max_backlog = open.socket.send_buffer() / BACKLOG_DIVISOR;
+        Self { open, own, pauses: [Pause::default(); Leader::SHAPES], max_backlog }
     }
 
     /// See [`TxQueue::max_frame_len`](crate::TxQueue::max_frame_len).
@@ -98,6 +105,9 @@ impl Sender {
     fn send(&mut self, frames: &[Mbuf]) -> usize {
         let (mut rest, mut plan, mut may_be_stale) = (frames, Plan::new(), true);
         self.plan(rest, &mut plan);
+        if plan.len() < rest.len() && self.open.socket.send_backlog() > self.max_backlog {
+            plan = rest.iter().map(|_| Message(None)).collect();
+        }
         let mut messages = plan.as_slice();
         while let Some(Message(first)) = messages.first() {
             let outcome = self.open.socket.send(outgoing(messages, rest));

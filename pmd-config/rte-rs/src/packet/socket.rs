@@ -175,6 +175,19 @@ impl Socket {
         counted.map_or(0, |counted| counted.tp_drops)
     }
 
+    /// The memory that sent frames may hold in the kernel's queues, before every send fails.
+    pub(super) fn send_buffer(&self) -> c_int {
+        self.get(SOL_SOCKET, libc::SO_SNDBUF).unwrap_or(BUFFER)
+    }
+
+    /// The part of the [send buffer](Self::send_buffer) that is in use.
+    pub(super) fn send_backlog(&self) -> c_int {
+        let mut bytes: c_int = 0;
+        // SAFETY: the socket is open, and the request, also known as SIOCOUTQ, writes one `c_int`.
+        unsafe { libc::ioctl(self.as_raw(), libc::TIOCOUTQ, &raw mut bytes) };
+        bytes
+    }
+
     /// Returns and clears the socket's pending error (`SO_ERROR`); 0 if there is none.
     pub(super) fn take_error(&self) -> c_int {
         self.get(SOL_SOCKET, libc::SO_ERROR).unwrap_or(0)

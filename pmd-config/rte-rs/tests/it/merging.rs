@@ -338,6 +338,24 @@ fn device_without_offloads_gets_single_frames_until_it_has_them() {
 }
 
 #[test]
+fn slow_port_behind_a_veth_does_not_fill_the_socket() {
+    let mut path = Path::new();
+    for command in [
+        "qdisc add dev v2 root handle 1: htb default 1",
+        "class add dev v2 parent 1: classid 1:1 htb rate 8kbit",
+    ] {
+        assert!(Command::new("tc").args(command.split(' ')).status().unwrap().success());
+    }
+    let frames = train(&[], false, TCP, 40);
+
+    for _ in 0..200 {
+        send(&path.world, &mut path.sender, &frames);
+    }
+
+    assert_eq!(path.sender.device.statistics().unwrap().sent_frames, 200 * 40);
+}
+
+#[test]
 fn lost_super_frames_are_missed_as_their_segments() {
     enter_new_netns();
     std::fs::write("/proc/sys/net/ipv6/conf/default/disable_ipv6", "1").unwrap();
