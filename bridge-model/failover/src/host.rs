@@ -28,6 +28,8 @@ pub struct HostFault {
     pub withdrawn: VlanSet,
     /// For how long no signal has passed between this host and the sibling.
     pub silence: Option<Duration>,
+    /// For how long a VLAN may have been missing on the sibling's switch port before it was withdrawn.
+    pub detection: Duration,
 }
 
 /// The hosts that have a trunk.

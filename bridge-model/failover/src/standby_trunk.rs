@@ -8,6 +8,7 @@
 use std::time::Duration;
 
 use crate::announce::MacSide;
+use crate::gateway::Gap;
 
 /// How far apart the overlay's and the trunk's copy of a frame may arrive.
 const COPY_SKEW: Duration = Duration::from_millis(100);
@@ -40,33 +41,46 @@ impl StandbySighting {
     }
 
     /// Returns the correction at a takeover after `gap`, for a MAC that this host believes to be on `side`.
-    pub fn correction(self, gap: Duration, side: MacSide) -> Option<Correction> {
+    pub fn correction(self, now: Duration, gap: &Gap, side: MacSide) -> Option<Correction> {
         let correction = match side {
             MacSide::Overlay => Correction::ToSegment,
+            MacSide::Uncertain if gap.is_of_trunk => Correction::ToSegment,
             // A forwarder that is cut off floods its own VMs' frames until its lease ends, and no copy arrives.
             MacSide::Uncertain => Correction::Forget,
             MacSide::Vlan(_) => return None,
         };
-        self.is_unreported(gap).then_some(correction)
+        self.is_unreported(now.saturating_sub(gap.began)).then_some(correction)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use bridge_model::topology::VlanSet;
     use bridge_model::types::VlanId;
 
     use super::*;
 
-    fn correction(on_trunk: u64, in_bridge: Option<u64>, side: MacSide) -> Option<Correction> {
-        let ago = Duration::from_millis;
-        StandbySighting { on_trunk: ago(on_trunk), in_bridge: in_bridge.map(ago) }
-            .correction(ago(1000), side)
+    /// Judges a sighting after a gap of one second.
+    fn correction(
+        (on_trunk, in_bridge): (u64, Option<u64>),
+        side: MacSide,
+        is_of_trunk: bool,
+    ) -> Option<Correction> {
+        let ms = Duration::from_millis;
+        let (gateway, vids) = ("gw".parse().unwrap(), VlanSet::default());
+        let gap = Gap { gateway, vids, began: ms(9000), is_of_trunk };
+        StandbySighting { on_trunk: ms(on_trunk), in_bridge: in_bridge.map(ms) }.correction(
+            ms(10_000),
+            &gap,
+            side,
+        )
     }
 
     #[test]
     fn only_a_frame_of_the_gap_without_a_copy_from_the_overlay_moves_a_vm() {
         let moves = |on_trunk, in_bridge| {
-            correction(on_trunk, in_bridge, MacSide::Overlay) == Some(Correction::ToSegment)
+            correction((on_trunk, in_bridge), MacSide::Overlay, false)
+                == Some(Correction::ToSegment)
         };
         assert!(moves(1250, None) && !moves(1251, None));
         assert!(moves(500, Some(601)) && !moves(500, Some(600)));
@@ -74,8 +88,11 @@ mod tests {
     }
 
     #[test]
-    fn mac_behind_a_gateway_is_only_forgotten_and_a_server_is_left_alone() {
-        assert_eq!(correction(0, None, MacSide::Uncertain), Some(Correction::Forget));
-        assert_eq!(correction(0, None, MacSide::Vlan(VlanId::MIN)), None);
+    fn mac_behind_a_gateway_moves_only_after_a_trunk_fault_and_a_server_is_left_alone() {
+        let corrections =
+            |side| [false, true].map(|of_trunk| correction((0, None), side, of_trunk));
+        let expected = [Correction::Forget, Correction::ToSegment].map(Some);
+        assert_eq!(corrections(MacSide::Uncertain), expected);
+        assert_eq!(corrections(MacSide::Vlan(VlanId::MIN)), [None; 2]);
     }
 }

@@ -436,7 +436,8 @@ fn cl8_vlan_returns_on_request_although_the_adopter_still_takes_it_for_withdrawn
         let mut net = Net::pair("");
         net.lease(owner, Some(VlanSet::all()));
         net.lease(adopter, Some(VlanSet::default()));
-        let fault = HostFault { withdrawn: VlanId::all().take(1).collect(), silence: None };
+        let fault =
+            HostFault { withdrawn: VlanId::all().take(1).collect(), ..HostFault::default() };
         let faults = Faults::from([((name("gw"), name(&format!("gw-{owner}"))), fault)]);
         for number in [owner, adopter] {
             net.change(number, |node| node.facts.trunk_faults = faults.clone());

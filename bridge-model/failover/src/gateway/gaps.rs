@@ -15,6 +15,19 @@ pub struct Gap {
     pub gateway: Name,
     pub vids: VlanSet,
     pub began: Duration,
+    /// Whether only the old forwarder's trunk had failed, so that a copy of all that it flooded came by the overlay.
+    pub is_of_trunk: bool,
+}
+
+impl Gap {
+    fn each(vids: Vids, began: Duration) -> impl Iterator<Item = Self> {
+        vids.into_iter().map(move |(gateway, vids)| Self {
+            gateway,
+            vids,
+            began,
+            is_of_trunk: false,
+        })
+    }
 }
 
 impl Gateway {
@@ -36,18 +49,24 @@ impl Gateway {
     /// Records the gaps of those `opened` VIDs that were vacant.
     pub(super) fn end_vacancies(&mut self, opened: &Vids) {
         for (began, vids) in self.vacancies.among(opened) {
-            self.gaps.extend(vids.into_iter().map(|(gateway, vids)| Gap { gateway, vids, began }));
+            self.gaps.extend(Gap::each(vids, began));
         }
     }
 
-    /// Takes the gaps of the takeovers since the last call, the longest first. A hold time of claims follows as an
-    /// estimate for all VIDs that this host forwards. The first gap of a VID counts.
+    /// Takes the gaps of the takeovers since the last call, and of the VLANs that a sibling's switch port lacks, the
+    /// longest first. A hold time of claims follows as an estimate for all VIDs that this host forwards.
+    /// The first gap of a VID counts.
     pub fn take_gaps(&mut self, now: Duration) -> Vec<Gap> {
         let mut gaps = std::mem::take(&mut self.gaps);
-        gaps.sort_by_key(|gap| gap.began);
-        let began = now.saturating_sub(self.claims.timing().claim_hold());
         let open = self.open_vids(|deadline| deadline > now);
-        gaps.extend(open.into_iter().map(|(gateway, vids)| Gap { gateway, vids, began }));
+        gaps.extend(self.trunk_faults.iter().filter_map(|((gateway, host), fault)| {
+            let vids = fault.withdrawn.intersection(open.get(gateway)?);
+            let began = now.saturating_sub(fault.detection);
+            let is_of_trunk = self.claims.underlay_lost(gateway, host).is_none();
+            Some(Gap { gateway: gateway.clone(), vids, began, is_of_trunk })
+        }));
+        gaps.sort_by_key(|gap| gap.began);
+        gaps.extend(Gap::each(open, now.saturating_sub(self.claims.timing().claim_hold())));
         gaps
     }
 }

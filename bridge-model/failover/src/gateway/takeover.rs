@@ -8,7 +8,7 @@ use bridge_model::compile::Leases;
 use bridge_model::topology::{Topology, VlanSet};
 use bridge_model::types::Name;
 
-use super::{Action, Effect, Gateway};
+use super::{Action, Effect, Gap, Gateway};
 use crate::lease::Succession;
 
 /// VIDs that this host has taken over.
@@ -80,7 +80,14 @@ impl Gateway {
                 let lost = self.frames_lost_since(gateway, &from).filter(|_| had_failed);
                 let gap = now.saturating_sub(lost.map_or(last_sign, |lost| lost.min(last_sign)));
                 let began = now.saturating_sub(gap);
-                self.gaps.push(super::Gap { gateway: gateway.clone(), vids: vids.clone(), began });
+                let is_of_trunk =
+                    lost.is_some() && self.claims.underlay_lost(gateway, &from).is_none();
+                self.gaps.push(Gap {
+                    gateway: gateway.clone(),
+                    vids: vids.clone(),
+                    began,
+                    is_of_trunk,
+                });
                 let takeover = Takeover { gateway: gateway.clone(), vids, from, had_failed, gap };
                 self.taken_over.push((takeover, now));
             }

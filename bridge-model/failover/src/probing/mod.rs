@@ -342,8 +342,10 @@ impl Prober {
         for report in local {
             self.record_report(report);
         }
-        let (faults, withdrawn) =
-            (hosts::faults(now, &self.host, self.endpoints.iter()), self.withdrawals());
+        let (faults, withdrawn) = (
+            hosts::faults(now, &readings.timing, &self.host, self.endpoints.iter()),
+            self.withdrawals(),
+        );
         actions.extend((faults != self.faults).then(|| Action::Faults(faults.clone())));
         actions.extend((withdrawn != self.withdrawn).then(|| Action::Withdrawn(withdrawn.clone())));
         actions.extend((!repaired.is_empty()).then_some(Action::Announce(repaired)));

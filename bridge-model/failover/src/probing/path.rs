@@ -8,8 +8,8 @@ use bridge_model::types::VlanId;
 use super::company::Company;
 use super::finding::{Damping, Finding};
 use super::site::Peer;
-use super::sweep::PER_ROUND;
-use super::vlans::Vlans;
+use super::sweep::{LAP, PER_ROUND};
+use super::vlans::{MEMORY, Vlans};
 use super::{
     Evidence, Hearing, Origin, Probe, Readings, Report, Sighting, Signal, Stamp, VlanReport,
 };
@@ -177,6 +177,21 @@ impl Path {
         Some(now.saturating_sub(session.passed_at?))
     }
 
+    /// The longest time from a frame in a VLAN that the peer's switch port lacks until the peer withdraws that VLAN.
+    pub(super) fn detection_of_missing_vlan(&self, timing: &Timing) -> Duration {
+        let Some(signal) = self.report().map(|report| report.signal) else { return Duration::ZERO };
+        let rounds = match signal {
+            Signal::Claims => self.rounds_of_claim_lap(),
+            Signal::Probes => self.peer.vlan_count.div_ceil(PER_ROUND) as u64,
+        };
+        let times = |time: Duration, count: u64| time * u32::try_from(count).unwrap_or_default();
+        times(times(signal.round(timing), rounds).max(LAP), MEMORY)
+    }
+
+    fn rounds_of_claim_lap(&self) -> u64 {
+        (self.peer.vlan_count as u64 + 1).max(claims::ROUNDS.into())
+    }
+
     /// Applies `select` to the peer's word on single VLANs, which counts only while the path as a whole works.
     fn vlans_where(&self, select: impl FnOnce(&VlanReport) -> VlanSet) -> VlanSet {
         let report = self.report().filter(|_| self.finding() == Finding::Passing);
@@ -276,7 +291,7 @@ impl Path {
         self.is_reached = true;
         let Some(session) = &mut self.session else { return };
         session.has_signal = true;
-        let lap_rounds = (self.peer.vlan_count as u64 + 1).max(claims::ROUNDS.into());
+        let lap_rounds = self.rounds_of_claim_lap();
         if !(self.claim_lap..self.claim_lap + lap_rounds).contains(&self.stamp.round) {
             self.claim_lap = self.stamp.round;
         }

@@ -10,7 +10,7 @@ use crate::lap::Lap;
 /// Number of VLANs probed in one round. At this rate, 4094 VLANs take 17 s on the default timers.
 pub(super) const PER_ROUND: usize = 12;
 /// Minimum duration of a lap through all VLANs, which gives every host time to learn of a new VLAN.
-const LAP: Duration = Duration::from_secs(1);
+pub(super) const LAP: Duration = Duration::from_secs(1);
 /// The step between the VLANs picked in consecutive rounds. It is a large prime, so that the picks are far apart and
 /// eventually cover every VLAN.
 const STRIDE: u64 = 2_654_435_761;

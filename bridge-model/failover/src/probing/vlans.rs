@@ -14,7 +14,7 @@ const LAPS: usize = 3;
 const SETTLED: u64 = 2;
 /// Number of laps for which a received frame is evidence. A flood counts half as long: if it reached both ends, the
 /// peer's proof that it receives must last longer.
-const MEMORY: u64 = 10;
+pub(super) const MEMORY: u64 = 10;
 /// A lap in which more than one signal in so many was lost by chance counts against no VLAN. Five other laps then all
 /// miss a working VLAN once in a million.
 const LOSSY: usize = 16;

@@ -20,7 +20,7 @@ impl DataPlane {
             let in_bridge = self.workers.in_bridge.get(&(vlan, mac)).map(ago);
             let sighting = StandbySighting { on_trunk: ago(&at), in_bridge };
             let side = self.side_of(vlan, mac);
-            let correction = side.and_then(|side| sighting.correction(ago(&gap.began), side));
+            let correction = side.and_then(|side| sighting.correction(io.own, gap, side));
             let Some((correction, fid)) = correction.zip(self.published.fids[vlan]) else {
                 continue;
             };

@@ -24,7 +24,7 @@ struct Heard<'a> {
     fid: Fid,
     mac: IndividualMac,
     sighting: StandbySighting,
-    gap: Duration,
+    gap: &'a Gap,
 }
 
 impl Common {
@@ -66,7 +66,7 @@ fn correct(shared: &Shared, listener: &StandbyListener, now: Duration, gaps: &[G
     }
     let mut unplaced = Vec::new();
     for (one @ &Heard { link, fid, mac, sighting, gap, .. }, side) in sides {
-        let Some(correction) = sighting.correction(gap, side) else { continue };
+        let Some(correction) = sighting.correction(now, gap, side) else { continue };
         let segment = segment_port(&site, one).filter(|_| correction == Correction::ToSegment);
         if segment
             .is_some_and(|segment| learner.learn_from_standby(fid, mac, segment, shared.now()))
@@ -92,7 +92,7 @@ fn take<'a>(
     site: &'a SiteView,
     listener: &StandbyListener,
     now: Duration,
-    gaps: &[Gap],
+    gaps: &'a [Gap],
 ) -> Vec<Heard<'a>> {
     let trunks = site.topology.trunks.values();
     let trunks: Vec<_> =
@@ -103,12 +103,13 @@ fn take<'a>(
         let gap = gaps
             .iter()
             .find(|gap| gap.gateway == trunk.gateway_bridge && gap.vids.contains(vid))?;
-        Some((source, *trunk, vid, now.saturating_sub(gap.began)))
+        Some((source, *trunk, vid, gap))
     });
     let heard = taken.into_iter().filter_map(
         |((TrunkSource { vids, mac, .. }, trunk, vid, gap), on_trunk)| {
+            let length = now.saturating_sub(gap.began);
             // Most sources are servers that spoke before the gap, so rule those out first.
-            StandbySighting { on_trunk, in_bridge: None }.is_unreported(gap).then_some(())?;
+            StandbySighting { on_trunk, in_bridge: None }.is_unreported(length).then_some(())?;
             let link = |inner_vid| {
                 site.topology.vlan_links.get(&LinkKey {
                     gateway_bridge: trunk.gateway_bridge.clone(),
@@ -125,7 +126,7 @@ fn take<'a>(
             let sighting =
                 StandbySighting { on_trunk, in_bridge: listener.in_bridge(now, fid, mac) };
             let mac = MacAddr::from_u64(mac).try_into().ok()?;
-            sighting.is_unreported(gap).then_some(Heard { trunk, link, fid, mac, sighting, gap })
+            sighting.is_unreported(length).then_some(Heard { trunk, link, fid, mac, sighting, gap })
         },
     );
     heard.collect()

@@ -1,6 +1,7 @@
 //! The series of announcements (redundancy rule 6).
 
 use super::*;
+use crate::host::HostFault;
 use crate::rounds::Scope;
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -72,6 +73,25 @@ fn r6_peer_that_returns_gets_four_rounds_however_long_after_the_move() {
         .into_iter()
         .map(|(_, one)| (one.scope, one.forwarded, one.elsewhere));
     assert_eq!(after.collect::<Vec<_>>(), vec![(Scope::Peers(peers), only(10), only(20)); 4]);
+}
+
+#[test]
+fn r6_gap_of_a_vlan_that_a_siblings_port_lacks_begins_before_its_detection() {
+    let (mut bench, detection) = (Bench::new(), NOW / 2);
+    bench.end_listening();
+    bench.commit(paired(7), None);
+    bench.set_lease(10, NOW);
+    bench.compile();
+    bench.publish();
+    let withdrawn = [10, 20].map(vid).into_iter().collect();
+    let fault = HostFault { withdrawn, silence: None, detection };
+    let key = ("gw".parse().unwrap(), "gw-b".parse().unwrap());
+    bench.gateway.trunk_faults.insert(key, fault);
+
+    let gap = bench.gateway.take_gaps(NOW).remove(0);
+
+    assert_eq!(gap.vids.iter().collect::<Vec<_>>(), [vid(10)], "the other one is not open here");
+    assert_eq!((gap.began, gap.is_of_trunk), (NOW / 2, true));
 }
 
 #[test]
