@@ -50,7 +50,11 @@ pub struct Reachability<'a> {
 impl<'a> Impact<'a> {
     pub fn new(host: Host<'a>, coverage: &'a Coverage, known: Reachability<'a>) -> Self {
         let (here, verdicts) = (&host.view.host, coverage.verdicts.iter());
-        let cut_off = verdicts.flat_map(|one| one.hosts(|leg| leg.state == LegState::NoUnderlay));
+        // A gateway behind a switch without an uplink still reaches its neighbours, so only the comparison finds it.
+        let is_cut_off = |leg: &Leg| {
+            leg.state == LegState::NoUnderlay || leg.state == LegState::CutOff && leg.host != *here
+        };
+        let cut_off = verdicts.flat_map(|one| one.hosts(is_cut_off));
         let cut_off = cut_off.chain(known.isolated).chain(&coverage.evidence.fenced).collect();
         let findings = known.findings;
         let mut impact =

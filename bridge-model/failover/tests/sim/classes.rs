@@ -67,6 +67,7 @@ const RARE: &[(Class, u64)] = &[
     (Class::Switches, 239_291),
     (Class::Degraded, 45_232),
     (Class::Degraded, 542_896),
+    (Class::LostPeers, 13),
 ];
 
 fn check(class: Class) {
