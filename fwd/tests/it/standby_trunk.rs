@@ -40,6 +40,7 @@ fn group_frames_are_noted_but_not_unicast_or_a_gateways_announcements() {
         bench.frame(at(second), InterfaceId(1), &tagged);
     }
     bench.frame(at(5), InterfaceId(2), &unsigned(4));
+    bench.frame(at(6), InterfaceId(2), &signed(4));
 
     let listener = bench.learner.live().standby_listener();
     let take = || listener.take(at(10), |source| Some((source.mac, source.vids)));

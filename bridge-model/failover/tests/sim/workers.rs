@@ -163,7 +163,7 @@ impl Workers {
     pub(crate) fn receive(&mut self, io: &mut Io<'_>, ingress: Ingress, frame: Frame) {
         let image = Rc::clone(&self.images[io.random.pick(&[0, 1])]);
         let Some(inside) = self.classify(io, &image, ingress, frame) else { return };
-        if frame.destination == BROADCAST {
+        if frame.destination == BROADCAST && frame.number > 0 {
             self.in_bridge.insert((frame.vlan, frame.source), io.own);
         }
         let is_tentative =

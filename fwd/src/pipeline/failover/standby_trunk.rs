@@ -25,20 +25,23 @@ pub(in crate::pipeline) fn note_group_frames<F: Frame>(
     let now_ms = ingress.now / per_second * 1000 + ingress.now % per_second * 1000 / per_second;
     for (index, frame) in (0..BURST).zip(frames) {
         let (parsed, bytes) = (scratch.get(index), frame.bytes());
-        if scratch.actions[index] != Action::drop(DropReason::TrunkStandby) {
-            if parsed.is_group() {
-                listener.record_in_bridge(parsed.class.word.fid(), parsed.src, now_ms);
-            }
-        } else if bytes.first().is_some_and(|first| first & 1 != 0)
-            && let Ok(header) = Header::parse(bytes)
-            && !rarp::is_announcement(bytes, &header)
-        {
+        let is_on_standby = scratch.actions[index] == Action::drop(DropReason::TrunkStandby);
+        let is_group = if is_on_standby {
+            bytes.first().is_some_and(|first| first & 1 != 0)
+        } else {
+            parsed.is_group()
+        };
+        let header = is_group.then(|| Header::parse(bytes).ok()).flatten();
+        let Some(header) = header.filter(|it| !rarp::is_announcement(bytes, it)) else { continue };
+        if is_on_standby {
             let source = TrunkSource {
                 port: ingress.origin(parsed.rx_meta).port,
                 vids: [header.outer, header.inner].map(|tag| tag.map_or(0, VlanTag::vid_raw)),
                 mac: header.source.to_u64(),
             };
             listener.record_on_trunk(source, now_ms);
+        } else {
+            listener.record_in_bridge(parsed.class.word.fid(), parsed.src, now_ms);
         }
     }
 }
