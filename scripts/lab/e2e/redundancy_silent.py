@@ -157,13 +157,14 @@ class Scene:
         began = time.time()
         restart: Callable[[], object] = self.pair.kill(old)
         time.sleep(2 * _LIMIT_SECONDS)
+        # What came before the kill are the old forwarder's repeats.
         to_switch: dict[bytes, float] = {}
         for at, frame, _ in self._received(self.server):
-            if frame[12:14] == _RARP:
+            if frame[12:14] == _RARP and at > began:
                 to_switch.setdefault(frame[6:12], at - began)
         to_vteps: dict[tuple[int, bytes], float] = {}
         for at, packet, vtep in self._received(self.vteps):
-            if packet[20:22] == _RARP:
+            if packet[20:22] == _RARP and at > began:
                 to_vteps.setdefault((vtep, packet[14:20]), at - began)
         self._judge("guests to the switch", [to_switch.get(_mac(_GUEST, number)) for number in moved])
         self._judge("servers to the VTEPs with guests", [to_vteps.get((vtep, _mac(_SERVER, number))) for number in moved
