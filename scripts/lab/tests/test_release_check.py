@@ -1,7 +1,6 @@
-"""The release check resumes, and counts only what has passed on the present tree."""
+"""The release check picks its steps from what changed, resumes, and counts only what has passed on the present tree."""
 
 import os
-import re
 import signal
 import subprocess
 import sys
@@ -9,31 +8,37 @@ import tempfile
 import unittest
 from pathlib import Path
 
-import release_check
-from lab.e2e import catalog
 from lab.netns import PATIENCE, start_time, wait_until
+from release_check.steps import Lane
 
-# Its arguments are the checkout, the steps and the command line. Each step first adds its name to target/ran.
+# Its arguments are the checkout, the steps and the command line. The tag `release` is the last release.
+# Each step first adds its name to target/ran.
 _PROGRAM = """
 import ast, pathlib, signal, sys
-from release_check import Check, Step, main
+from release_check.__main__ import main
+from release_check.runner import Check
+from release_check.steps import Release, Step
 signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell's background jobs ignore it
 root = pathlib.Path(sys.argv[1])
 steps = [Step(name, f"echo {name} >>target/ran; {command}", *rest) for name, command, *rest in ast.literal_eval(sys.argv[2])]
-sys.exit(main(Check(root, root / "target"), steps, sys.argv[3:]))
+sys.exit(main(Check(root, root / "target"), steps, Release("0.1.0", "release"), sys.argv[3:]))
 """
 _PASS = "echo 3 passed, 0 failed"
 # Runs until it is ended, unless target/quick exists.
 _SLOW = "test -e target/quick || { sleep 600 & echo $! >target/pid; wait; }"
+_LOCK = 'name = "wire"\nversion = "0.1.0"\n\nname = "prost"\nversion = "0.1.0"\nchecksum = "a"\n'
+_WIRE = [("a", _PASS), ("wire", _PASS, 0, ("wire", "Cargo.lock"))]
 
 
 class ReleaseCheckTest(unittest.TestCase):
     def setUp(self):
         self.root = Path(self.enterContext(tempfile.TemporaryDirectory()))
-        for name, text in {".gitignore": "target", "code.rs": "1", "docs/page.md": "1", "target/ran": ""}.items():
+        for name, text in {".gitignore": "target", "code.rs": "1", "docs/page.md": "1", "target/ran": "", "wire/lib.rs": "1",
+                           "wire/old.rs": "old", "Cargo.lock": _LOCK}.items():
             self.write(name, text)
         self.git("init")
         self.commit()
+        self.git("update-ref", "refs/tags/release", "HEAD")
 
     def write(self, name, text):
         (self.root / name).parent.mkdir(exist_ok=True)
@@ -64,6 +69,10 @@ class ReleaseCheckTest(unittest.TestCase):
 
     def check(self, steps, ran, closing, *words, **environment):
         return self.finish(self.start(steps, *words, **environment), ran, closing)
+
+    def why(self):
+        """What --list says of the last of `_WIRE`."""
+        return self.start(_WIRE, "--list").communicate(timeout=PATIENCE)[0].rpartition("# on request, ")[2].strip()
 
     def sleeper(self):
         """Waits until `_SLOW` runs, and returns the id of its child."""
@@ -124,11 +133,62 @@ class ReleaseCheckTest(unittest.TestCase):
         self.check(steps, ["b/2", "a/1", "a/2"], "3 passed, 0 failed", "b/2", "a")
         self.assertEqual(self.start(steps, "c").wait(PATIENCE), 2)
 
-    def test_a_step_on_request_needs_its_name_or_all(self):
-        steps = [("a", _PASS), ("b/1", _PASS, 0, True), ("b/2", _PASS, 0, True)]
-        self.assertIn("--all adds the 2 steps", self.check(steps, ["a"], "1 passed, 0 failed"))
+    def test_an_unchanged_step_on_request_needs_its_name_or_all(self):
+        steps = [("a", _PASS), ("b/1", _PASS, 0, ("wire",)), ("b/2", _PASS, 0, ("wire",))]
+        self.assertIn("--all adds the other 2", self.check(steps, ["a"], "1 passed, 0 failed"))
         self.check(steps, ["b/2"], "1 passed, 0 failed", "b/2")
         self.check(steps, ["b/1"], "3 passed, 0 failed", "--all")
+
+    def test_a_change_since_the_release_selects_the_steps_that_cover_it(self):
+        self.write("wire/lib.rs", "2")
+        self.commit()
+        steps = [*_WIRE, ("code", _PASS, 0, ("code.rs",))]
+        self.assertIn("since 0.1.0 select 1 of", self.check(steps, [], "0 passed, 0 failed, 2 not run", "--table"))
+        self.check(steps, ["a", "wire"], "2 passed, 0 failed")
+        self.assertEqual(self.why(), "selected: wire/lib.rs changed")
+
+    def test_new_edited_and_moved_files_are_changes_before_their_commit(self):
+        self.write("wire/new.rs", "1")
+        self.assertEqual(self.why(), "selected: wire/new.rs changed")
+        self.write("wire/lib.rs", "2")
+        self.assertEqual(self.why(), "selected: wire/lib.rs changed, and 1 more")
+        self.git("mv", "wire/old.rs", "moved.rs")
+        self.assertEqual(self.why(), "selected: wire/lib.rs changed, and 2 more")
+
+    def test_neighbours_documents_tests_and_undone_changes_select_nothing(self):
+        for name in ("wireless/lib.rs", "wire/README.md", "wire/tests.rs", "wire/tests/it.rs", "wire/lib.rs"):
+            self.write(name, "2")
+        self.commit()
+        self.write("wire/lib.rs", "1")
+        self.assertEqual(self.why(), "left out: nothing that it covers changed")
+
+    def test_a_new_version_is_no_change_and_a_new_dependency_is(self):
+        self.check(_WIRE, ["a", "wire"], "2 passed, 0 failed", "--all")
+        self.write("Cargo.lock", _LOCK.replace("0.1.0", "0.2.0", 1))
+        self.assertIn("left out", self.why())
+        self.check(_WIRE, ["a"], "2 passed, 0 failed", "--all")
+        self.write("Cargo.lock", _LOCK.replace("0.1.0", "0.2.0").replace('"a"', '"b"'))
+        self.check(_WIRE, ["a", "wire"], "2 passed, 0 failed")
+
+    def test_a_history_without_the_release_selects_every_step(self):
+        self.git("tag", "--delete", "release")
+        self.assertIn("selected: the history lacks release", self.why())
+        self.check(_WIRE, ["a", "wire"], "2 passed, 0 failed")
+
+    def test_the_result_of_a_step_on_request_belongs_to_its_paths_and_command(self):
+        self.write("wire/lib.rs", "2")
+        self.check(_WIRE, ["a", "wire"], "2 passed, 0 failed")
+        self.write("code.rs", "2")
+        self.commit()
+        self.check(_WIRE, ["a"], "2 passed, 0 failed")
+        (self.root / "wire/old.rs").unlink()
+        self.assertRegex(self.check(_WIRE, [], "0 passed, 0 failed, 2 not run", "--table"), "wire +other tree: passed")
+        self.check(_WIRE, ["a", "wire"], "2 passed, 0 failed")
+        self.check([("wire", f"{_PASS}; true", *_WIRE[1][2:])], ["wire"], "1 passed, 0 failed")
+
+    def test_only_an_edit_of_its_own_paths_spoils_a_running_step_on_request(self):
+        steps = [("a", "echo 2 >code.rs", 0, ("wire",)), ("b", "echo 3 >code.rs", 0, ("code.rs",))]
+        self.check(steps, ["a", "b"], "1 passed, 0 failed, 1 not run", "--all")
 
     def test_no_variable_narrows_a_step(self):
         steps = [("a", 'test "$SLUICE_COMPAT" -a -z "$SLUICE_LAB_KINDS"')]
@@ -137,29 +197,5 @@ class ReleaseCheckTest(unittest.TestCase):
     def test_the_lanes_run_side_by_side_each_at_its_priority(self):
         meet = "until test -e target/0 -a -e target/10 -a -e target/19; do sleep 0.05; done"
         steps = [(lane.name, f'touch target/{lane}; {meet}; test "$(nice)" = {min(os.nice(0) + lane, 19)}', lane.value)
-                 for lane in release_check.Lane]
+                 for lane in Lane]
         self.assertEqual(self.start(steps).wait(PATIENCE), 0)
-
-    def test_seeds_follow_the_content_of_the_tree(self):
-        self.write("scripts/fuzz", "#!/bin/sh")
-        (self.root / "scripts/fuzz").chmod(0o755)
-        first, again = (release_check.all_steps(self.root) for _ in range(2))
-        self.write("code.rs", "2")
-        self.assertEqual(first, again)
-        self.assertNotEqual(first, release_check.all_steps(self.root))
-
-    def test_every_fuzz_target_and_appliance_part_is_a_step(self):
-        checkout = Path(release_check.__file__).parents[1]
-        names = {step.name for step in release_check.all_steps(checkout)}
-        self.assertLessEqual({f"fuzz/{path.stem}" for path in checkout.glob("fuzz/targets/*.rs")} | {"appliance/vm"}, names)
-
-    def test_only_fuzzing_the_appliance_and_older_upgrades_are_on_request(self):
-        steps = release_check.all_steps(Path(release_check.__file__).parents[1])
-        self.assertEqual({step.name.partition("/")[0] for step in steps if step.is_on_request}, {"fuzz", "appliance", "upgrade"})
-        newest_upgrade = max((step for step in steps if step.name.startswith("upgrade/")), key=lambda step: step.name)
-        self.assertFalse(newest_upgrade.is_on_request)
-
-    def test_the_parts_of_the_delay_run_exist(self):
-        soak = Path(release_check.__file__).with_name("soak").read_text()
-        names = re.search(r"^DELAYED_PARTS=\((.+)\)", soak, re.MULTILINE)[1].split()
-        self.assertCountEqual(catalog.discover(names), names)

@@ -1,0 +1,1 @@
+"""The release check, which docs/develop/release-check.md describes."""

@@ -1,0 +1,85 @@
+"""The steps of the release check, and the releases that they start from."""
+
+import enum
+import os
+import re
+import subprocess
+from dataclasses import dataclass
+from pathlib import Path
+
+from appliance.__main__ import PARTS as APPLIANCE_PARTS
+
+from . import covers
+from .tree import Tree
+
+_CONTROLLER_PARTS = {"evpn": "evpn_lease evpn_mlag evpn_restart", "ovn": "ovn_lease ovn_mlag"}
+
+
+class Lane(enum.IntEnum):
+    """Steps that run one after the other. The value is their niceness."""
+
+    REAL_TIME = 0
+    # A VM's clock counts instructions, so it can wait for the CPU.
+    EMULATED = 10
+    COMPUTING = 19
+
+
+@dataclass(frozen=True)
+class Step:
+    name: str
+    command: str
+    lane: Lane = Lane.REAL_TIME
+    # The paths that select a step on request, and that its result belongs to. Other steps cover the whole tree.
+    covers: tuple[str, ...] = ()
+
+    @property
+    def is_on_request(self) -> bool:
+        return bool(self.covers)
+
+
+@dataclass(frozen=True)
+class Release:
+    version: str
+    commit: str
+
+
+def releases(root: Path) -> list[Release]:
+    """The table of ./scripts/soak, newest first."""
+    [table] = re.findall(r"^declare -A RELEASE_COMMITS=\(([^)]*)\)", (root / "scripts/soak").read_text(), re.MULTILINE)
+    found = [Release(*row) for row in re.findall(r"\[([\d.]+)\]=(\w+)", table)]
+    return sorted(found, key=lambda release: [int(number) for number in release.version.split(".")], reverse=True)
+
+
+def all_steps(root: Path) -> list[Step]:
+    """The quickest to find something come first. Each content of the tree has other seeds."""
+    fuzz_targets = subprocess.check_output([root / "scripts/fuzz", "--list"], text=True).split()
+    versions = [release.version for release in releases(root)]
+    seed = int(Tree(root).digest()[:8], 16) % 1_000_000
+    in_real_time = {
+        **({"compat": "./scripts/soak compat"} if os.environ.get("SLUICE_COMPAT") else {}),
+        "chaos/lease": f"./scripts/soak chaos {seed} 50",
+        "chaos/stp": f"./scripts/soak chaos {seed} 30 stp",
+        "restart": "./scripts/soak restart",
+        **{f"fabric/{name}": f"./scripts/soak fabric {parts}" for name, parts in _CONTROLLER_PARTS.items()},
+        "switches": "./scripts/soak switches",
+        **{f"upgrade/{version}": f"./scripts/soak upgrade {version}" for version in versions},
+        **{f"delays/{half}": f"./scripts/soak delays {seed} {half}" for half in ("rust", "lab")},
+        # Its daemon runs on this machine.
+        "appliance/vm": "./scripts/soak appliance vm"}
+    emulated = {f"appliance/{part}": f"./scripts/soak appliance {part}" for part in APPLIANCE_PARTS if part != "vm"}
+    computing = {
+        **{f"failover/{at + 1}": f"./scripts/sim --failover --from {seed + 50 * at} --seeds 50" for at in range(3)},
+        "raft": f"./scripts/sim --from {seed} --seeds 250",
+        "oracle": "./scripts/soak oracle",
+        "bugs/raft": "./scripts/sim --bugs",
+        # These patch the same copy of the tree, so two release checks must take turns.
+        **{f"bugs/{kind}": f"flock --close scripts/sim ./scripts/sim --{kind} --bugs" for kind in ("failover", "pipeline")},
+        **{f"fuzz/{target}": f"./scripts/fuzz 30 {target}" for target in fuzz_targets}}
+    # Each guards a single component, and costs a long build or a VM.
+    on_request = {
+        **{f"upgrade/{version}": covers.UPGRADE for version in versions[1:]},
+        **{f"appliance/{part}": covers.appliance(root, part) for part in APPLIANCE_PARTS if part != "install"},
+        **{f"fuzz/{target}": covers.fuzz(root, target) for target in fuzz_targets}}
+    lanes = {Lane.REAL_TIME: in_real_time, Lane.EMULATED: emulated, Lane.COMPUTING: computing}
+    return [Step(name, command, lane, on_request.get(name, ()))
+            for lane, commands in lanes.items() for name, command in commands.items()]
