@@ -9,18 +9,19 @@ use std::time::Duration;
 
 use bridge_model::topology::VlanSet;
 use bridge_model::types::{MacAddr, VlanId};
-use wire::bpdu::{Bpdu, TreeVector, Version};
+use wire::bpdu::{Bpdu, PortFlags, TreeVector, Version};
 use wire::ethernet::Header;
 
 const SECOND: Duration = Duration::from_secs(1);
 /// Counters are polled, so data that is reported this soon after a port closed may be older.
 pub(crate) const DATA_LAG: Duration = Duration::from_millis(500);
 
-/// The tree of one VLAN under PVST+, or `None` for that of the IEEE's protocols.
+/// The tree of one VLAN under PVST+, or `None` for that of the IEEE's protocols. MST instances share the BPDUs of the
+/// latter: see [`TreeFlags`](wire::bpdu::TreeFlags).
 pub(crate) type TreeId = Option<VlanId>;
 
 /// A received BPDU, with its timers in the bounds of 802.1D.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Message {
     pub(crate) tree: TreeId,
     pub(crate) bpdu: Bpdu,
@@ -46,7 +47,8 @@ impl Message {
             vector.hello_time = vector.hello_time.clamp(SECOND, 10 * SECOND);
             vector.forward_delay = vector.forward_delay.clamp(SECOND, 30 * SECOND);
         }
-        let sender = Sender(header.source, bpdu.tree.map(|vector| vector.internal.1.address()));
+        let bridge = bpdu.tree.as_ref().map(|vector| vector.internal.1.address());
+        let sender = Sender(header.source, bridge);
         Some(Self { tree: bpdu.vlan(&header, None), bpdu, sender })
     }
 }
@@ -75,20 +77,23 @@ impl TreePort {
         Self { sender, vector, heard_at: now, closed, passive, data_at, root_at, change_at }
     }
 
-    fn record(&mut self, now: Duration, version: Version, vector: TreeVector) {
-        if vector.flags.closed & !self.vector.flags.closed != 0 {
+    fn record(&mut self, now: Duration, version: Version, vector: &TreeVector) {
+        let has_closed = vector.flags.in_any_beside(&self.vector.flags, |flags, before| {
+            flags.is_closed() && !before.is_some_and(PortFlags::is_closed)
+        });
+        if has_closed {
             // Earlier data may have been that of the MST instance which has closed now.
             self.closed = None;
         }
-        (self.vector, self.heard_at) = (vector, now);
-        if vector.flags.designated == 0 {
+        (self.vector, self.heard_at) = (vector.clone(), now);
+        if !vector.flags.in_any(PortFlags::is_designated) {
             return self.give_way(now);
         }
         let was_passive = self.passive.take().is_some();
         if version != Version::Stp {
             let since =
                 self.closed.take().filter(|it| it.contains(&now)).map_or(now, |it| it.start);
-            let is_closed = vector.flags.designated & vector.flags.closed != 0;
+            let is_closed = vector.flags.in_any(|it| it.is_designated() && it.is_closed());
             self.closed = is_closed.then(|| since..now + self.lifetime());
         } else if was_passive {
             self.closed = Some(now..now + self.opening_time());
@@ -120,8 +125,9 @@ impl TreePort {
     }
 
     /// Whether the port forwards in some MST instances and not in others. BPDUs do not tell the VLANs of those.
-    const fn is_partly_closed(&self) -> bool {
-        self.vector.flags.closed != 0 && self.vector.flags.closed != self.vector.flags.trees
+    fn is_partly_closed(&self) -> bool {
+        let flags = &self.vector.flags;
+        flags.in_any(PortFlags::is_closed) && flags.in_any(|it| !it.is_closed())
     }
 
     fn closed_since(&self, now: Duration) -> Option<Duration> {
@@ -168,33 +174,37 @@ impl SwitchPort {
 
     /// Records a BPDU, if the port [has sent it](Self::has_sent).
     pub(crate) fn record(&mut self, now: Duration, message: &Message) {
-        let Message { tree, bpdu, sender } = *message;
+        let Message { tree, ref bpdu, sender } = *message;
         if !self.has_sent(message) {
             return;
         }
-        let Some(vector) = bpdu.tree else {
+        let Some(vector) = &bpdu.tree else {
             self.trees.entry(tree).and_modify(|port| port.root_at = Some(now));
             return;
         };
         if tree.is_none() && self.trees.get(&None).is_none_or(|ieee| ieee.sender != sender) {
             self.trees.retain(|_, port| port.sender.is_same_switch(sender));
         }
-        let port = self.trees.entry(tree).or_insert_with(|| TreePort::new(now, sender, vector));
+        let port =
+            self.trees.entry(tree).or_insert_with(|| TreePort::new(now, sender, vector.clone()));
         if now > std::mem::replace(&mut self.expires, now + port.lifetime()) {
             self.resumed_at = now;
         }
-        let may_forward = vector.flags.designated & !vector.flags.closed != 0;
+        let may_forward = vector.flags.in_any(|it| it.is_designated() && !it.is_closed());
         self.has_returned |= may_forward && port.heard_at < self.resumed_at;
         port.record(now, bpdu.version, vector);
     }
 
     /// Records a BPDU that was passed on to the port.
     pub(crate) fn record_delivery(&mut self, now: Duration, message: &Message) {
-        let Some((port, vector)) = self.trees.get_mut(&message.tree).zip(message.bpdu.tree) else {
+        let Some((port, vector)) =
+            self.trees.get_mut(&message.tree).zip(message.bpdu.tree.as_ref())
+        else {
             return;
         };
-        let is_beaten = port.vector.is_designated() && vector.is_superior_to(&port.vector);
-        if vector.is_designated() && (is_beaten || port.passive.is_some()) {
+        let is_beaten =
+            port.vector.flags.common().is_designated() && vector.is_superior_to(&port.vector);
+        if vector.flags.common().is_designated() && (is_beaten || port.passive.is_some()) {
             port.give_way(now);
             if message.bpdu.version == Version::Stp && message.bpdu.topology_change {
                 port.change_at = Some(now);
@@ -230,10 +240,11 @@ impl SwitchPort {
         self.trees.get(&tree).map(|port| &port.vector)
     }
 
-    /// The port's BPDU in a tree, while it claims the designated role there.
+    /// The port's BPDU in a tree, while it claims the designated role there and not just in an MST instance.
     pub(crate) fn designated(&self, now: Duration, tree: TreeId) -> Option<&TreeVector> {
         let port = self.trees.get(&tree).filter(|port| now < port.heard_at + port.lifetime())?;
-        (port.passive.is_none() && port.vector.is_designated()).then_some(&port.vector)
+        (port.passive.is_none() && port.vector.flags.common().is_designated())
+            .then_some(&port.vector)
     }
 
     /// The VLANs in which the port is designated and does not forward.

@@ -9,9 +9,12 @@
 //! 102 per-instance records of 16, each with its flags first
 //! ```
 
+mod flags;
+
 use std::fmt;
 use std::time::Duration;
 
+pub use self::flags::{PortFlags, TreeFlags};
 use super::bytes::{array, u16_at, u32_at};
 use super::ethernet::{Header, MIN_ETHER_TYPE};
 use super::reserved::{self, ReservedClass};
@@ -19,14 +22,7 @@ use crate::types::{MacAddr, VlanId};
 
 const LLC: [u8; 3] = [0x42, 0x42, 0x03];
 const SNAP_LEN: usize = 8;
-const TOPOLOGY_CHANGE: u8 = 0x01;
-/// The port role in the flags of RSTP and MSTP; both bits are set for a designated port.
-const DESIGNATED: u8 = 0x0c;
-const LEARNING: u8 = 0x10;
-const FORWARDING: u8 = 0x20;
 const CONFIG_LEN: usize = 35;
-const MST_FIXED_LEN: usize = 102;
-const MST_RECORD_LEN: usize = 16;
 const PVID_TLV_OFFSET: usize = 36;
 
 /// The spanning tree protocol version of a frame.
@@ -59,7 +55,7 @@ impl fmt::Display for BridgeIdentifier {
 }
 
 /// The priority vector and timers of a configuration BPDU of any version.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TreeVector {
     /// The root bridge according to the sender.
     pub root: BridgeIdentifier,
@@ -71,55 +67,21 @@ pub struct TreeVector {
     pub internal: (u32, BridgeIdentifier),
     /// The sender's port ID.
     pub port: u16,
-    pub flags: PortFlags,
+    pub flags: TreeFlags,
     pub hello_time: Duration,
     pub forward_delay: Duration,
 }
 
 impl TreeVector {
-    /// Whether the sender takes its port for the designated one of the link, in the common tree.
-    pub const fn is_designated(&self) -> bool {
-        self.flags.designated & 1 != 0
-    }
-
-    /// Whether this port wins the designated role against `other` (IEEE 802.1Q, 13.10).
+    /// Whether this port wins the designated role against `other` in the common tree (IEEE 802.1Q, 13.10).
     pub fn is_superior_to(&self, other: &Self) -> bool {
         let priority = |it: &Self| (it.root, it.root_path_cost, it.bridge, it.internal, it.port);
         priority(self) < priority(other)
     }
 }
 
-/// The role and state of the sending port. Bit 0 is for the common tree, and each MST record has the next.
-///
-/// A configuration BPDU of 802.1D comes from a designated port, and does not tell its state.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct PortFlags {
-    /// The trees that the BPDU speaks of.
-    pub trees: u128,
-    pub designated: u128,
-    /// The port says that it learns, as it also does while it forwards.
-    pub learning: u128,
-    /// The port says that it does not forward.
-    pub closed: u128,
-}
-
-impl PortFlags {
-    const CLASSIC: Self = Self { trees: 1, designated: 1, learning: 0, closed: 0 };
-
-    fn of(octets: impl Iterator<Item = u8>) -> Self {
-        let mut all = Self::default();
-        for (bit, flags) in (0..u128::BITS).zip(octets) {
-            all.trees |= 1 << bit;
-            all.designated |= u128::from(flags & DESIGNATED == DESIGNATED) << bit;
-            all.learning |= u128::from(flags & LEARNING != 0) << bit;
-            all.closed |= u128::from(flags & FORWARDING == 0) << bit;
-        }
-        all
-    }
-}
-
 /// A spanning tree message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bpdu {
     /// The protocol version.
     pub version: Version,
@@ -225,7 +187,6 @@ impl Bpdu {
             _ => Version::Mstp,
         };
         let mst = if version == Version::Mstp { message } else { &[] };
-        let all_flags = || std::iter::once(flags).chain(instance_flags(mst));
         let bridge = BridgeIdentifier(identifier(17).ok_or(truncated)?);
         let tree = TreeVector {
             root: BridgeIdentifier(identifier(5).ok_or(truncated)?),
@@ -235,15 +196,15 @@ impl Bpdu {
                 .zip(identifier(93).map(BridgeIdentifier))
                 .unwrap_or((0, bridge)),
             port: u16_at(message, 25).ok_or(truncated)?,
-            flags: if version == Version::Stp {
-                PortFlags::CLASSIC
-            } else {
-                PortFlags::of(all_flags())
+            flags: match version {
+                Version::Stp => TreeFlags::classic(flags),
+                Version::Rstp => TreeFlags::rapid(flags),
+                Version::Mstp => TreeFlags::multiple(flags, message),
             },
             hello_time: time(31).ok_or(truncated)?,
             forward_delay: time(33).ok_or(truncated)?,
         };
-        let topology_change = all_flags().any(|flags| flags & TOPOLOGY_CHANGE != 0);
+        let topology_change = tree.flags.in_any(PortFlags::has_topology_change);
         Ok(Self { version, per_vlan: None, topology_change, tree: Some(tree) })
     }
 }
@@ -257,29 +218,14 @@ pub fn signal_topology_change(frame: &mut [u8]) {
         return;
     };
     let start = header.payload_offset() + if per_vlan.is_some() { SNAP_LEN } else { LLC.len() };
-    let offsets = std::iter::once(4).chain((MST_FIXED_LEN..).step_by(MST_RECORD_LEN));
-    for (offset, _) in offsets.zip(0..tree.flags.trees.count_ones()) {
-        if let Some(flags) = frame.get_mut(start + offset) {
-            *flags |= TOPOLOGY_CHANGE;
-        }
+    let end = (header.payload_offset() + usize::from(header.type_or_length)).min(frame.len());
+    if let Some(message) = frame.get_mut(start..end) {
+        flags::set_topology_change(message, tree.flags.has_instances());
     }
 }
 
 fn tagged(header: &Header) -> Option<VlanId> {
     header.outer_vid_raw().and_then(|raw| VlanId::new(raw).ok())
-}
-
-/// The flags of each per-instance record of an MST message.
-fn instance_flags(message: &[u8]) -> impl Iterator<Item = u8> {
-    // The version 3 length covers the MST configuration onwards: 64 bytes plus the records.
-    let length = u16_at(message, 36).map_or(0, usize::from);
-    let records = length.saturating_sub(MST_FIXED_LEN - 38);
-    let end = (MST_FIXED_LEN + records).min(message.len());
-    message
-        .get(MST_FIXED_LEN..end)
-        .unwrap_or_default()
-        .chunks_exact(MST_RECORD_LEN)
-        .filter_map(|record| record.first().copied())
 }
 
 /// Reads the originating VLAN from the TLV after a PVST+ BPDU: type 0, length 2, VID. In both versions the TLV starts

@@ -32,8 +32,19 @@ impl Frame {
 
     pub(crate) fn mst(switch: u8, [common, instance]: [u8; 2]) -> Self {
         let mut frame = Self::new(switch, [3, 2, common]);
-        frame.body.extend([&[0, 80][..], &[0; 64], &[instance], &[0; 15]].concat());
-        frame
+        frame.body.extend([&[0, 64][..], &[0; 64]].concat());
+        frame.with_instance(1, instance)
+    }
+
+    pub(crate) fn with_instance(mut self, id: u8, flags: u8) -> Self {
+        self.body[37] += 16;
+        self.body.extend([&[flags, 0x80, id][..], &[0; 13]].concat());
+        self
+    }
+
+    pub(crate) fn in_region(mut self, name: u8) -> Self {
+        self.body[39] = name;
+        self
     }
 
     pub(crate) fn pvst(self, vid: u8) -> Self {

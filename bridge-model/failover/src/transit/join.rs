@@ -47,7 +47,7 @@ impl Join {
             return is_harmless(now, tree, message);
         }
         if message.bpdu.tree.is_some() {
-            self.held.insert(message.tree, (*message, frame.to_vec()));
+            self.held.insert(message.tree, (message.clone(), frame.to_vec()));
         }
         false
     }
@@ -55,6 +55,7 @@ impl Join {
     /// Returns the port that would win the designated role from a forwarding one, and does not forward itself.
     ///
     /// Switches with different roots have no other path to each other, so the loser stays open as a root port.
+    /// MST instances are not awaited: their winners may be on both sides, and one BPDU speaks for all.
     pub(super) fn awaited(&self, now: Duration, tree: &Tree) -> Option<Side> {
         self.held.keys().find_map(|id| {
             let (near, far) = (tree.near.designated(now, *id)?, tree.far.designated(now, *id)?);
@@ -63,8 +64,8 @@ impl Join {
             } else {
                 (Side::Far, far, near)
             };
-            (near.root == far.root && winner.flags.closed & !loser.flags.closed & 1 != 0)
-                .then_some(side)
+            let [winner, loser] = [winner, loser].map(|it| it.flags.common());
+            (near.root == far.root && winner.is_closed() && !loser.is_closed()).then_some(side)
         })
     }
 
@@ -95,7 +96,7 @@ impl Join {
         self.contested = held.keys().copied().collect();
         self.is_shown_by_claims = claims == Claims::Heard
             && [&tree.near, &tree.far].iter().all(|port| {
-                !port.runs_pvst() && port.vector(None).is_some_and(|it| it.flags.trees == 1)
+                !port.runs_pvst() && port.vector(None).is_some_and(|it| !it.flags.has_instances())
             });
         held.into_values().filter(|(message, _)| is_harmless(now, tree, message)).collect()
     }
@@ -121,11 +122,8 @@ impl Join {
 
 /// Whether the last BPDUs of the two ports leave no instance of a tree with two designated ports.
 fn have_agreed(tree: &Tree, id: TreeId) -> bool {
-    tree.near.vector(id).zip(tree.far.vector(id)).is_some_and(|(near, far)| {
-        let (near, far) = (near.flags, far.flags);
-        near.designated.min(far.designated) == 0
-            || near.trees == far.trees && near.designated & far.designated == 0
-    })
+    let vectors = tree.near.vector(id).zip(tree.far.vector(id));
+    vectors.is_some_and(|(near, far)| !near.flags.is_rival_of(&far.flags))
 }
 
 /// Whether both switches flood the frame, so that it would loop between two forwarding ports.
@@ -136,10 +134,12 @@ fn is_data(tree: &Tree, message: &Message) -> bool {
 }
 
 /// An inferior BPDU from a port that learns is a *dispute* (IEEE 802.1Q, 13.21), and would close the winning port.
+/// One in an MST instance has to pass, or two ports that each win a tree would never hear each other.
 fn is_harmless(now: Duration, tree: &Tree, message: &Message) -> bool {
-    let vectors = tree.near.designated(now, message.tree).zip(message.bpdu.tree);
+    let vectors = tree.near.designated(now, message.tree).zip(message.bpdu.tree.as_ref());
     let is_dispute = vectors.is_some_and(|(near, far)| {
-        far.flags.designated & far.flags.learning & 1 != 0 && near.is_superior_to(&far)
+        let flags = far.flags.common();
+        flags.is_designated() && flags.is_learning() && near.is_superior_to(far)
     });
     !is_dispute && !is_data(tree, message)
 }

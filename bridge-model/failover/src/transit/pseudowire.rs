@@ -8,6 +8,7 @@ use std::time::Duration;
 use bridge_model::compile::NameHash;
 use bridge_model::topology::{Pseudowire, VlanSet};
 use bridge_model::types::{InterfaceId, Name, VlanId};
+use wire::bpdu::PortFlags;
 
 use super::hello::{Hello, Stamp, State};
 use super::join::{Claims, Join};
@@ -157,7 +158,8 @@ impl Session {
     ) {
         // A new cable's ports signal a topology change as they open. A port that turns from designated to root does
         // not, and the near switch would keep its MACs on the old path.
-        if message.bpdu.tree.is_some_and(|it| it.flags.learning & !it.flags.designated != 0) {
+        let is_open_root = |it: PortFlags| it.is_learning() && !it.is_designated();
+        if message.bpdu.tree.as_ref().is_some_and(|it| it.flags.in_any(is_open_root)) {
             wire::bpdu::signal_topology_change(&mut frame);
         }
         self.tree.record_delivery(now, message);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use wire::bpdu::{PortFlags, TreeVector, Version};
+use wire::bpdu::{PortFlags, TreeFlags, TreeVector, Version};
 
 use crate::switch_port::{Message, SwitchPort, TreeId};
 
@@ -30,18 +30,19 @@ pub(super) struct Tree {
     /// By side: the last BPDU. Those of the far port count only if they reach the near one.
     heard: [Option<Duration>; 2],
     /// The common tree, and with PVST+ that of each VLAN.
-    instances: BTreeMap<TreeId, Instance>,
+    contests: BTreeMap<TreeId, Contest>,
     /// Until when both ports have kept claiming the designated role in some tree.
     disputed_at: Option<Duration>,
 }
 
+/// The claims of both ports to the designated role.
 #[derive(Debug, Default)]
-struct Instance {
+struct Contest {
     /// The near port has claimed the designated role, if only in an MST instance, and has been sent no better BPDU since.
     /// A cut does not change that.
     is_near_designated: bool,
     /// By side: the last BPDU that claimed the designated role, if only in an MST instance.
-    designated: [Option<(Duration, PortFlags)>; 2],
+    designated: [Option<(Duration, TreeFlags)>; 2],
     /// Since when both sides claim that role in the same tree.
     contested_since: Option<Duration>,
 }
@@ -56,7 +57,7 @@ impl Tree {
             speaker: Side::Near,
             hello_time_at: Duration::ZERO,
             heard: [None; 2],
-            instances: BTreeMap::new(),
+            contests: BTreeMap::new(),
             disputed_at: None,
         }
     }
@@ -67,7 +68,7 @@ impl Tree {
             self.near.record(now, message);
             if message.tree.is_none() {
                 // The first IEEE BPDU may show that earlier ones came from another switch.
-                self.instances.retain(|tree, _| self.near.vector(*tree).is_some());
+                self.contests.retain(|tree, _| self.near.vector(*tree).is_some());
             }
             self.record(now, Side::Near, message);
         }
@@ -88,7 +89,7 @@ impl Tree {
 
     fn record(&mut self, now: Duration, side: Side, Message { tree, bpdu, .. }: &Message) {
         self.heard[side as usize] = Some(now);
-        let Some(vector) = bpdu.tree else { return };
+        let Some(vector) = &bpdu.tree else { return };
         // Among several trees, the slowest counts.
         if vector.hello_time >= self.hello_time || now >= self.hello_time_at + self.patience() {
             (self.hello_time, self.hello_time_at) = (vector.hello_time, now);
@@ -96,27 +97,29 @@ impl Tree {
         self.forward_delay = (bpdu.version == Version::Stp).then_some(vector.forward_delay);
         // A far port that no longer hears the near one claims the role too, perhaps before the patience is over.
         // So only a better claim counts, and only in the common tree.
+        let claims_common = vector.flags.common().is_designated();
+        let claims_any = vector.flags.in_any(PortFlags::is_designated);
         let beats = |near: &TreeVector| {
-            near.is_designated() && vector.is_designated() && !near.is_superior_to(&vector)
+            near.flags.common().is_designated() && claims_common && !near.is_superior_to(vector)
         };
         if side == Side::Near || self.near.vector(*tree).is_some_and(beats) {
-            self.instances.entry(*tree).or_default().is_near_designated =
-                side == Side::Near && vector.flags.designated != 0;
+            self.contests.entry(*tree).or_default().is_near_designated =
+                side == Side::Near && claims_any;
         }
-        if vector.is_designated() {
+        if claims_common {
             self.speaker = side;
         }
-        if vector.flags.designated != 0 {
-            self.record_designated(now, side, *tree, vector.flags);
+        if claims_any {
+            self.record_designated(now, side, *tree, vector.flags.clone());
         }
     }
 
-    fn record_designated(&mut self, now: Duration, side: Side, tree: TreeId, flags: PortFlags) {
-        let Instance { designated, contested_since, .. } = self.instances.entry(tree).or_default();
+    fn record_designated(&mut self, now: Duration, side: Side, tree: TreeId, flags: TreeFlags) {
+        let Contest { designated, contested_since, .. } = self.contests.entry(tree).or_default();
         designated[side as usize] = Some((now, flags));
-        let both_at = match *designated {
-            [Some((near_at, near)), Some((far_at, far))] if are_rivals(near, far) => {
-                Some(near_at.min(far_at)).filter(|at| now < *at + self.hello_time * 3 / 2)
+        let both_at = match &*designated {
+            [Some((near_at, near)), Some((far_at, far))] if near.is_rival_of(far) => {
+                Some(*near_at.min(far_at)).filter(|at| now < *at + self.hello_time * 3 / 2)
             }
             _ => None,
         };
@@ -139,9 +142,9 @@ impl Tree {
             Side::Far => self.far = SwitchPort::default(),
         }
         (self.heard[side as usize], self.disputed_at) = (None, None);
-        for instance in self.instances.values_mut() {
-            (instance.designated[side as usize], instance.contested_since) = (None, None);
-            instance.is_near_designated &= side == Side::Far;
+        for contest in self.contests.values_mut() {
+            (contest.designated[side as usize], contest.contested_since) = (None, None);
+            contest.is_near_designated &= side == Side::Far;
         }
     }
 
@@ -158,7 +161,7 @@ impl Tree {
     /// Whether the near port has fallen silent although it is the designated port of some tree.
     pub(super) fn is_deaf(&self, now: Duration) -> bool {
         self.heard[0].is_some_and(|at| now >= at + self.patience())
-            && self.instances.values().any(|one| one.is_near_designated)
+            && self.contests.values().any(|one| one.is_near_designated)
     }
 
     /// Whether both ports keep claiming the designated role, so that one cannot be hearing the other, although BPDUs
@@ -172,12 +175,6 @@ impl Tree {
         let floor = self.forward_delay.map_or(Duration::ZERO, |_| 4 * SECOND);
         (self.hello_time * 5 / 2).max(floor)
     }
-}
-
-/// Whether two ports claim the designated role in one tree. MST records pair up only if their counts are equal.
-const fn are_rivals(one: PortFlags, other: PortFlags) -> bool {
-    let comparable = if one.trees == other.trees { one.trees } else { 1 };
-    one.designated & other.designated & comparable != 0
 }
 
 #[cfg(test)]
@@ -222,6 +219,25 @@ mod tests {
             }
 
             assert_eq!(tree.is_disputed(Duration::ZERO), is_disputed, "{near:?}, {far:?}");
+        }
+    }
+
+    #[test]
+    fn mst_instances_are_rivals_only_by_number_and_within_a_region() {
+        let near = Frame::mst(1, [FORWARDING; 2]).with_instance(7, ALTERNATE);
+        let far = |first| Frame::mst(2, [ALTERNATE, first]);
+        for (far, is_disputed, why) in [
+            (far(FORWARDING), true, "one port lacks another instance"),
+            (far(ALTERNATE).with_instance(8, FORWARDING), false, "another instance"),
+            (far(FORWARDING).with_instance(7, ALTERNATE).in_region(1), false, "another region"),
+        ] {
+            let mut tree = Tree::new();
+            for now in [10 * SECOND, 12 * SECOND] {
+                tree.record_near(now, &near.message());
+                tree.record_delivery(now, &far.message());
+            }
+
+            assert_eq!(tree.is_disputed(Duration::ZERO), is_disputed, "{why}");
         }
     }
 

@@ -122,7 +122,7 @@ impl Guards {
         tree: Option<VlanId>,
         bpdu: &Bpdu,
     ) -> bool {
-        let Some(vector) = bpdu.tree else { return false };
+        let Some(vector) = &bpdu.tree else { return false };
         let is_other = |name: &Name| {
             let other = topology.trunks.get(name);
             other.is_some_and(|other| {

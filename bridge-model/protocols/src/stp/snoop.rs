@@ -26,7 +26,7 @@ pub struct Signal {
 pub fn signal(frame: &[u8], native: Option<VlanId>) -> Option<Signal> {
     let header = Header::parse(frame).ok()?;
     let bpdu = Bpdu::parse(frame, &header).ok()?;
-    let classic = bpdu.tree.filter(|_| bpdu.version == Version::Stp);
+    let classic = bpdu.tree.as_ref().filter(|_| bpdu.version == Version::Stp);
     Some(Signal {
         vid: bpdu.vlan(&header, native),
         topology_change: bpdu.topology_change,

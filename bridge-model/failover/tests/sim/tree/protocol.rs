@@ -118,9 +118,9 @@ impl BpduFrame {
             Self::Multiple([common, instance]) => {
                 let mut message = common.message(version);
                 message[2] = 3;
-                // The length of the region's 64 bytes and one record. The record has only flags and a path cost.
+                // The length of the region's 64 bytes and one record. The record has only flags, an ID and a path cost.
                 message.extend([0, 80].into_iter().chain([0; 64]));
-                message.extend([instance.message(version)[4]].into_iter().chain([0; 8]));
+                message.extend([instance.message(version)[4], 0, 1].into_iter().chain([0; 6]));
                 message.extend(instance.vector.cost.to_be_bytes().into_iter().chain([0; 3]));
                 message
             }

@@ -90,7 +90,7 @@ fn a_bpdu_blocks_a_guarded_port_and_no_other() {
     assert_eq!(w.blocked(), ["p1", "t1"]);
     let violation = w.guards.violations().next().unwrap();
     assert_eq!(violation.guard, Guard::Bpdu);
-    assert_eq!(violation.tree.unwrap().bridge.to_string(), "32768.02:51:00:00:00:02");
+    assert_eq!(violation.tree.as_ref().unwrap().bridge.to_string(), "32768.02:51:00:00:00:02");
     assert_eq!(violation.source.to_string(), "ee:50:c2:88:91:8e");
 }
 

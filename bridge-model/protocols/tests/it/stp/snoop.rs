@@ -65,9 +65,9 @@ fn mst(flags: u8, instances: &[u8]) -> Vec<u8> {
     bytes.resize(17 + 36, 0);
     bytes.extend(u16::try_from(64 + 16 * instances.len()).unwrap().to_be_bytes());
     bytes.resize(17 + 102, 0);
-    for flags in instances {
-        bytes.push(*flags);
-        bytes.extend([0; 15]);
+    for (id, flags) in (1..).zip(instances) {
+        bytes.extend([*flags, 0x80, id]);
+        bytes.extend([0; 13]);
     }
     bytes
 }
@@ -81,7 +81,7 @@ fn spanning_tree_frames_of_every_flavour_are_read() {
     let config = bpdu(&hex(CONFIG_TC)).unwrap();
     assert_eq!((config.version, config.topology_change), (Version::Stp, true));
     let tcn = bpdu(&hex(TCN)).unwrap();
-    assert_eq!((tcn.version, tcn.topology_change, tcn.tree), (Version::Stp, true, None));
+    assert_eq!((tcn.version, tcn.topology_change, &tcn.tree), (Version::Stp, true, &None));
     let per_vlan = bpdu(&pvst(20, true, 0x3d)).unwrap();
     assert_eq!(per_vlan.per_vlan, Some(VlanId::new(20).ok()));
     assert!(per_vlan.topology_change);
