@@ -22,8 +22,8 @@ use crate::mac::Scalar;
 use crate::pipeline::{
     Admission, Carried, Control, Destination, Parsed, Received, RxMeta, Source, Tunnelled, admit,
     admit_inner, begins_packet, check_gate, check_source, destination, gated_action,
-    lookup_request, reassembled, receive, redirect_target, siblings, strip_outer_headers,
-    tunnel_fragment, tunnel_to_df,
+    is_returned_announcement, lookup_request, reassembled, receive, redirect_target, siblings,
+    strip_outer_headers, tunnel_fragment, tunnel_to_df,
 };
 
 pub use crate::image::Violation;
@@ -215,7 +215,7 @@ impl<'i> Tracer<'i> {
             self.steps.push(Step::Isolated);
         }
         self.steps.extend(parsed.ingress_bucket(image).map(|bucket| Step::RateLimit(bucket.rate)));
-        self.source(parsed)?;
+        self.source(parsed, frame)?;
         let exit = EgressTrace { fid, mark: class.mark, ..self.exit(frame, parsed.rx_meta) };
         match self.destination(parsed) {
             Destination::BridgePort(index) => {
@@ -251,12 +251,16 @@ impl<'i> Tracer<'i> {
         }
     }
 
-    fn source(&mut self, parsed: &Parsed) -> Result<(), DropReason> {
+    fn source(&mut self, parsed: &Parsed, frame: &[u8]) -> Result<(), DropReason> {
         let mac = &self.image.mac;
         let hit = mac.find(Scalar, mac.hash(parsed.class.word.fid(), parsed.src));
+        let has_returned = |hit| is_returned_announcement(self.image, parsed, hit, frame);
         let learning = match check_source::<false>(self.image, self.interface, parsed, hit.as_ref())
         {
             _ if parsed.is_redirected() => Learning::Redirected,
+            _ if hit.as_ref().is_some_and(has_returned) => {
+                Learning::Refused(DropReason::AnnouncementStale)
+            }
             Source::Same => Learning::Known,
             Source::New | Source::Moved { .. } => Learning::Learned,
             Source::Limited => Learning::Limited,

@@ -47,11 +47,29 @@ impl Oracle {
         arrival: &Arrival,
         source: IndividualMac,
     ) -> Result<(), DropReason> {
-        let fixed = self.static_port(arrival.domain.owner(), arrival.payload_vid, source);
-        match fixed.or_else(|| self.learned_port(arrival, source)) {
+        match self.known_port(arrival, source) {
             Some(known) if known != arrival.bridge_port => Err(DropReason::AnnouncementStale),
             _ => self.learn(arrival, source),
         }
+    }
+
+    /// Refuses a gateway's announcement on a trunk if its MAC is known, and on no trunk (redundancy rule 6).
+    pub(super) fn check_announcement(
+        &self,
+        arrival: &Arrival,
+        source: IndividualMac,
+    ) -> Result<(), DropReason> {
+        let is_trunk = |key: &BridgePortKey| {
+            self.site.port_of(key).is_some_and(|port| self.site.topology.trunks.contains_key(&port))
+        };
+        let has_returned = is_trunk(&arrival.bridge_port)
+            && self.known_port(arrival, source).is_some_and(|known| !is_trunk(&known));
+        if has_returned { Err(DropReason::AnnouncementStale) } else { Ok(()) }
+    }
+
+    fn known_port(&self, arrival: &Arrival, mac: IndividualMac) -> Option<BridgePortKey> {
+        let fixed = self.static_port(arrival.domain.owner(), arrival.payload_vid, mac);
+        fixed.or_else(|| self.learned_port(arrival, mac))
     }
 
     /// Returns the bridge port on which a MAC is learned in the arrival's domain.

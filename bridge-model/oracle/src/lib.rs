@@ -202,6 +202,9 @@ impl Oracle {
             self.storms.admit(self.now, at, &arrival.storm, (Direction::In, kind))?;
         }
         // 4: learning and forwarding.
+        if header.destination == MacAddr::BROADCAST && wire::rarp::is_announcement(frame, &header) {
+            self.check_announcement(&arrival, source)?;
+        }
         self.learn(&arrival, source)?;
         self.forward(&arrival, &transit)
     }

@@ -225,8 +225,8 @@ drop_reasons! {
         "An external VTEP flooded this unicast frame to several gateways of an MLAG, and another copy was forwarded.",
         "Nothing. The VTEP floods until the destination sends a frame to it.";
     AnnouncementStale = "announcement_stale", Learn, Expected,
-        "A host that was cut off announced a MAC that has moved elsewhere meanwhile.",
-        "Nothing, if the end host has moved. Otherwise two end hosts have the same MAC.";
+        "A host that was cut off announced a MAC that has moved elsewhere meanwhile, or an announcement has come back on a trunk.",
+        "Nothing, if the end host has moved. Otherwise two end hosts have the same MAC or, on a trunk, the VLAN has a loop.";
     PortIsolated = "port_isolated", Forward, Expected,
         "The frame comes from an isolated access port, and its only way out is another isolated port.",
         "Nothing if the ports are meant to be apart. Otherwise remove `isolated` from one of them.";

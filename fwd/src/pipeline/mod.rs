@@ -73,7 +73,9 @@ pub(crate) use decap::{
 };
 pub(crate) use egress::{redirect_target, siblings};
 pub(crate) use encap::{Fragmenter, encap_for_peer, flow_of};
-pub(crate) use lookup::{Destination, Source, check_source, destination, lookup_request};
+pub(crate) use lookup::{
+    Destination, Source, check_source, destination, is_returned_announcement, lookup_request,
+};
 pub(crate) use mlag::tunnel_to_df;
 pub(crate) use parse::{Admission, Control, Parsed, RxMeta, admit};
 pub(crate) use pseudowire::{Carried, check_gate, gated_action, tunnel_behind};

@@ -9,6 +9,8 @@ mod slow_path;
 use bridge_model::catalog::reason::DropReason;
 use bridge_model::types::BridgePortId;
 use rtrb::Producer;
+use wire::ethernet::Header;
+use wire::rarp;
 
 use super::egress::Ingress;
 use super::parse::Parsed;
@@ -189,6 +191,23 @@ pub(crate) fn check_source<const RECORDS: bool>(
         return Source::Limited;
     }
     hit.map_or(Source::New, |hit| Source::Moved { from: hit.bridge_port() })
+}
+
+/// Whether a gateway's announcement has come back on a trunk, for a MAC whose entry `hit` is on no trunk. It has been
+/// round a loop, and would move a MAC that may never send again.
+#[inline]
+pub(crate) fn is_returned_announcement(
+    image: &Image,
+    parsed: &Parsed,
+    hit: &Hit<'_>,
+    frame: &[u8],
+) -> bool {
+    let port = || image.bridge_port(parsed.class.bridge_ports, hit.bridge_port());
+    parsed.is_broadcast()
+        && parsed.class.vid() != 0
+        && !parsed.rx_meta.has_own_port()
+        && port().is_some_and(|port| image.is_usable(port) && port.vid() == 0)
+        && Header::parse(frame).is_ok_and(|header| rarp::is_announcement(frame, &header))
 }
 
 /// Sends learn events to the learner.

@@ -4,7 +4,7 @@
 use bridge_model::catalog::reason::DropReason;
 
 use super::arp_nd::suppress;
-use super::{Destination, LearnSender};
+use super::{Destination, LearnSender, is_returned_announcement};
 use crate::frame::{BURST, Frame};
 use crate::image::{Image, InterfaceImage};
 use crate::mac::{Hashed, Kernel};
@@ -57,7 +57,7 @@ impl<'s, F: Frame> SlowLookup<'s, F> {
     ) -> Lanes {
         let mut waiting = undecided - known;
         while let Some(index) = waiting.pop() {
-            scratch.actions[index] = self.lookup(kernel, scratch, index);
+            scratch.actions[index] = self.lookup(kernel, frames, scratch, index);
             if self.may_have_moved {
                 let later = known - Lanes::all(index);
                 (waiting, known) = (waiting | later, known - later);
@@ -76,7 +76,13 @@ impl<'s, F: Frame> SlowLookup<'s, F> {
     /// Runs the destination lookup, storm control and the source check for one frame. Storm control comes before
     /// learning, so that a flood of new sources fills the MAC table no faster than its limit allows.
     #[inline(always)]
-    fn lookup<K: Kernel>(&mut self, kernel: K, scratch: &Scratch, index: usize) -> Action {
+    fn lookup<K: Kernel>(
+        &mut self,
+        kernel: K,
+        frames: &[F],
+        scratch: &Scratch,
+        index: usize,
+    ) -> Action {
         let destination = if scratch.destination_macs[index] & GROUP == 0 {
             let (src_key, dst_key) =
                 (scratch.keys[SOURCE][index], scratch.keys[DESTINATION][index]);
@@ -89,7 +95,7 @@ impl<'s, F: Frame> SlowLookup<'s, F> {
         {
             return Action::drop(reason);
         }
-        if let Some(reason) = self.check_source(kernel, scratch, index) {
+        if let Some(reason) = self.check_source(kernel, frames, scratch, index) {
             return Action::drop(reason);
         }
         match destination {
@@ -142,6 +148,7 @@ impl<'s, F: Frame> SlowLookup<'s, F> {
     fn check_source<K: Kernel>(
         &mut self,
         kernel: K,
+        frames: &[F],
         scratch: &Scratch,
         index: usize,
     ) -> Option<DropReason> {
@@ -152,7 +159,10 @@ impl<'s, F: Frame> SlowLookup<'s, F> {
         }
         kernel.outlined(
             #[inline(always)]
-            move || self.update_source(kernel, &scratch.get(index), scratch.keys[SOURCE][index]),
+            move || {
+                let (parsed, source) = (scratch.get(index), scratch.keys[SOURCE][index]);
+                self.update_source(kernel, frames.get(index), &parsed, source)
+            },
         )
     }
 
@@ -161,6 +171,7 @@ impl<'s, F: Frame> SlowLookup<'s, F> {
     fn update_source<K: Kernel>(
         &mut self,
         kernel: K,
+        frame: Option<&F>,
         parsed: &Parsed,
         source: Hashed,
     ) -> Option<DropReason> {
@@ -172,6 +183,13 @@ impl<'s, F: Frame> SlowLookup<'s, F> {
                     hit.refresh(age);
                 }
                 None
+            }
+            Some(hit)
+                if frame.is_some_and(|it| {
+                    is_returned_announcement(self.image, parsed, &hit, it.bytes())
+                }) =>
+            {
+                Some(DropReason::AnnouncementStale)
             }
             hit => {
                 self.may_have_moved |= hit.is_some();

@@ -5,7 +5,7 @@ use bridge_model::election::forwarder;
 use bridge_model::types::VlanId;
 
 use super::{gre, sent_by, vxlan, world_of};
-use crate::rules::world::{Frame, World, check, frame, name};
+use crate::rules::world::{Frame, World, check, frame, mac, name};
 
 /// VLANs 10 and 20 are both linked to `web`. `h` and `o2` each have a trunk, whose allowed VIDs the tests fill in.
 const SITE: &str = "
@@ -185,6 +185,23 @@ fn redirected_frame_source_is_not_learned() {
         check(&mut w, &[("up0", marked("192.0.2.3", 0x7f, &frame(source, "S")), "eth1[10]")]);
     }
     assert_eq!(w.learned(), ["web:L@@leaf", "web:S@t/10"]);
+}
+
+#[test]
+fn announcement_that_returns_on_a_trunk_moves_no_mac_there() {
+    let mut w = site("10, 20", "30");
+    w.send("vm1", &frame("A", "*"));
+    w.send("up0", &vxlan("192.0.2.9", 5001, &frame("L", "*")));
+    w.send("eth1", &frame("S", "*").tag(20));
+    let announcement = |source| Frame { bytes: wire::rarp::announcement(mac(source)).to_vec() };
+    for vm in ["A", "L"] {
+        check(&mut w, &[("eth1", announcement(vm).tag(10), "drop announcement_stale")]);
+    }
+    // Another site's gateway announces its own MACs, and a hypervisor's frame has no signature.
+    for moved in [announcement("S"), announcement("N"), announcement("L").cut(42).grown(60)] {
+        w.send("eth1", &moved.tag(10));
+    }
+    assert_eq!(w.learned(), ["web:A@p1", "web:L@t/10", "web:N@t/10", "web:S@t/10"]);
 }
 
 #[test]
