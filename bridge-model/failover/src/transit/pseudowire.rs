@@ -19,6 +19,9 @@ use crate::probing::{Continuity, Signal};
 use crate::switch_port::{DATA_LAG, Message, SwitchPort};
 use crate::timing::Timing;
 
+/// A BPDU through the pseudowire may overtake a claim through the switches by this much.
+const CLAIM_LAG: Duration = Duration::from_millis(20);
+
 /// The identity of a pseudowire. A change of it begins a new session.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Plan {
@@ -56,6 +59,8 @@ struct Port {
     /// When the port first delivered data or a claim.
     opened_at: Option<Duration>,
     claim_at: Option<Duration>,
+    /// A claim that arrives before this time may have crossed the switches before their ports agreed.
+    claims_from: Duration,
     /// The VLANs with data in the current period and the one before.
     active: [VlanSet; 2],
     period_end: Duration,
@@ -168,7 +173,7 @@ impl Session {
 
     pub(super) fn record_claim(&mut self, now: Duration, vid: VlanId) {
         self.tree.near.record_data(now, [vid].into_iter());
-        if let Some(port) = &mut self.port {
+        if let Some(port) = self.port.as_mut().filter(|port| now >= port.claims_from) {
             port.claim_at = Some(now);
             port.opened_at.get_or_insert(now);
         }
@@ -295,7 +300,7 @@ impl Session {
         }
         if let Some(port) = self.port.as_mut().filter(|_| self.join.settle(&self.tree)) {
             // Only a claim after the ports' agreement shows a loop.
-            port.claim_at = None;
+            (port.claim_at, port.claims_from) = (None, now + CLAIM_LAG);
         }
         let has_crossed = (self.tree.has_heard(Side::Far) || has_reached_far) && !is_silent;
         // Claims arrive only while both ports forward into one network.
