@@ -2,10 +2,12 @@
 
 The faults are in `chaos_faults`. After each one no frame may have been duplicated or leaked, no gap may exceed the manual's
 limit, redundancy must return, and every host must have every acknowledged write.
-`chaos_status` compares status with the streams throughout. After a failure the run goes on with a new rack.
+`chaos_gaps` times the streams, `chaos_status` compares status with them, and `chaos_excuses` lists what passes all the same.
+After a failure the run goes on with a new rack.
 """
 
 import collections
+import contextlib
 import functools
 import itertools
 import os
@@ -14,6 +16,7 @@ import re
 import shutil
 import subprocess
 import time
+from collections.abc import Collection, Iterator
 from pathlib import Path
 
 from .. import gaps
@@ -21,12 +24,14 @@ from ..netns import LabError, wait_until
 from ..parts import IS_THOROUGH
 from ..tally import clock
 from ..writer import Writer, missing
+from .chaos_excuses import PASSING, Excuse, is_out_of_step, were_under_way
 from .chaos_faults import KINDS
+from .chaos_gaps import GapJudge, Rows
 from .chaos_migrants import Migrants
-from .chaos_status import PASSING, StatusJudge, contradictions, is_out_of_step, quote
+from .chaos_status import StatusJudge, contradictions, quote
 from .pair import GATEWAYS
 from .rack import LEASE_SECONDS, PATIENCE, ROLES, VIDS
-from .two_switches import SWITCHES, Rstp, Stp
+from .two_switches import Rstp, Stp
 
 _MAX_FAILURES = 10
 _LOG_LINES = 150  # of each member, for a failure
@@ -47,15 +52,6 @@ def schedule(seed, kinds):
         yield from draw.sample(deck, len(deck))
 
 
-def were_under_way(strays, ticks):
-    """True if the stray frames were sent within so many ticks, stayed with their tenant, and came only once more."""
-    numbers = [stray.number for stray in strays]
-    return (max(numbers) - min(numbers) < ticks
-            and len({(stray.way, stray.place, stray.number) for stray in strays}) == len(strays)
-            and all(stray.fault in ("duplicated", "misdelivered") and stray.place in (*SWITCHES, f"{stray.way.split()[0]} VM")
-                    for stray in strays))
-
-
 class Chaos:
     """A rack under load, with the choices and expectations that faults are written in."""
 
@@ -67,7 +63,7 @@ class Chaos:
         self.snapshots = {name: [] for name in ROLES}
         self._deleted_writes = 0
         self._strays_before_move = None
-        self._may_stop = False
+        self._gaps = None
         self._lost_vms = set()
         rack.form(silent=_SILENT_TENANTS)
         rack.introduce_silent_hosts()
@@ -126,7 +122,6 @@ class Chaos:
         return change()
 
     def _frame_violations(self):
-        """RSTP opens a new root port at once, so the frames under way can arrive once more, also with plain cables."""
         violations, streams = self.rack.violations(), self.rack.streams
         first, self._strays_before_move = self._strays_before_move, None
         strays = [] if first is None else streams.strays[first:]
@@ -147,21 +142,22 @@ class Chaos:
             self.migrants.expect_reached()
         self._dwell()
 
-    def expect_traffic_except(self, pathless, is_visible=False):
-        """For a fault that leaves some streams without any path. If it `is_visible`, their VLANs must not be said to pass."""
-        self.judge.pathless = () if is_visible else pathless
-        self.expect_traffic_or_alarm()
-        if not wait_until(lambda: set(self.rack.down()) <= pathless, PATIENCE, 0.2):
-            raise LabError("traffic that has a path does not return")
-
-    def allow_outage(self):
-        """For a fault that leaves no gateway with a path and the right to forward. Its gap counts from the repair."""
-        self._may_stop = True
+    @contextlib.contextmanager
+    def excusing(self, excuse: Excuse, ways: Collection[str]) -> Iterator[None]:
+        """These streams have no path during the block. It ends after a cable is back or a host is up, and before a command,
+        since that may wait for the recovery."""
+        if excuse.is_unseen:
+            self.judge.unseen.update(ways)
+        with self._gaps.excusing(excuse, ways):
+            yield
+        if not self._gaps.excused:
+            self.note("all streams have a path")
 
     def expect_traffic_or_alarm(self):
-        """For a fault that may stop VLANs."""
-        self.allow_outage()
+        """While some streams have an excuse: the others pass, and status is true."""
         time.sleep(1)  # longer than a lease, and than `down` looks back
+        if not wait_until(lambda: self._gaps.excused.issuperset(self.rack.down()), PATIENCE, 0.2):
+            raise LabError("traffic that has a path does not return")
         self.expect_true_status(*PASSING)
         self._dwell()
 
@@ -174,7 +170,7 @@ class Chaos:
         down = {way: self.rack.streams.ways[way].vlan for way in self.rack.down()}
         for name in self.rack.running(self.rack.HOSTS):
             status = self.rack.status(name)
-            if found := contradictions(status, down, self.judge.pathless):
+            if found := contradictions(status, down, self.judge.unseen):
                 return f"{found[0]}, and {name} goes on saying {quote(status)}"
             if not down and not is_out_of_step(status) and status.get("vlans", {}).get("state") not in states:
                 return f"the VLANs are {' or '.join(states)}, and {name} goes on saying {quote(status)}"
@@ -196,7 +192,7 @@ class Chaos:
         self.writer.exclude()
         before = len(self.writer.acknowledged)
         self.expect_traffic()
-        self.judge.pathless = ()
+        self.judge.unseen.clear()
         self.rack.wait_redundant()
         if self._lost_vms:
             self.rack.introduce_silent_hosts(self._lost_vms)
@@ -209,30 +205,25 @@ class Chaos:
         if self.rack.down():
             self.expect_traffic()
 
-    def _judge_gap(self, rows, first):
-        """Returns the longest gap since a mark, and its limit."""
-        rack, tree_seconds = self.rack, 0
-        if protocol := getattr(rack, "protocol", None):
+    def _limit(self, rows: Rows) -> float:
+        tree_seconds = 0
+        if protocol := getattr(self.rack, "protocol", None):
             rows, tree_seconds = (*rows, "spanning tree"), protocol.AGE_SECONDS + protocol.OPEN_SECONDS
-        return rack.streams.longest_loss(rack.streams.ways, first), gaps.limit(*rows, lease_seconds=LEASE_SECONDS) + tree_seconds
+        return gaps.limit(*rows, lease_seconds=LEASE_SECONDS) + tree_seconds
 
     def play(self, title, kind, draw):
         """Injects one fault, repairs it and reports the verdict. True if it passed."""
         rack, began = self.rack, time.time()
         self.draw, self._migrations, self.steps = draw, random.Random(title), []
         offsets = {name: log.stat().st_size for name, log in rack.logs().items()}
-        problems, gap, self._may_stop = [], "", False
+        problems, gap = [], ""
         try:
             rack.introduce_silent_hosts(with_vms_of=())
-            first, rows = rack.streams.mark(), KINDS[kind].gap  # by then they are learned
+            self._gaps = GapJudge(rack.streams, rack.PER_SECOND, KINDS[kind].gap, self._limit)  # by then they are learned
             KINDS[kind].inject(self)
-            if self._may_stop:
-                first, rows = rack.streams.mark(), (rows[0], "second event")
             self._recover()
-            seconds, limit = self._judge_gap(rows, first)
-            gap = f", gap {seconds:.1f} of {limit:.0f} s"
-            if seconds > limit:
-                problems.append(f"a stream was down for {seconds:.1f} s")
+            gap = ", gap " + " and ".join(f"{one.seconds:.1f} of {one.limit:.0f} s" for one in self._gaps.longest())
+            problems += self._gaps.violations()
         except (LabError, subprocess.TimeoutExpired) as error:
             problems.append(str(error))
         problems += self._frame_violations() + self.judge.violations()

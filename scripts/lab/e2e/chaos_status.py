@@ -9,26 +9,20 @@ from typing import Any
 
 from ..netns import run_ahead
 from ..tally import clock
+from .chaos_excuses import DOWN, PASSING, is_out_of_step
 from .rack import Rack
 
 Status = Mapping[str, Any]
-PASSING = ("redundant", "no-backup")
-# A host with one of these is not in step with its cluster, so its verdicts may be wrong. It is not OK either.
-_OUT_OF_STEP = {"NO_LEADER", "FORWARDER_CONFLICT", "STORE_UNAVAILABLE", "LOG_DIVERGED", "REUSE_WAITING"}
 
 
-def is_out_of_step(status: Status) -> bool:
-    return any(one["reason"] in _OUT_OF_STEP for one in status.get("conditions", []))
-
-
-def contradictions(status: Status, down: Mapping[str, int], pathless: Collection[str] = ()) -> list[str]:
-    """Compares a status with {stream that is down: its VID}. No gateway could carry the `pathless` streams, or miss them."""
+def contradictions(status: Status, down: Mapping[str, int], unseen: Collection[str] = ()) -> list[str]:
+    """Compares a status with {stream that is down: its VID}. No gateway can miss the `unseen` streams."""
     if is_out_of_step(status):
         return []
     states = {vid: verdict["state"] for verdict in status.get("vlans", {}).get("verdicts", [])
               for vids in verdict["vids"] for vid in range(vids["first"], vids["last"] + 1)}
-    found = [f"{way} is down" for way, vid in down.items() if states.get(vid) in PASSING and way not in pathless]
-    found += [f"VLAN {vid} passes" for vid, state in states.items() if state == "down" and vid not in down.values()]
+    found = [f"{way} is down" for way, vid in down.items() if states.get(vid) in PASSING and way not in unseen]
+    found += [f"VLAN {vid} passes" for vid, state in states.items() if state == DOWN and vid not in down.values()]
     if not down and status.get("health") == "HEALTH_FAILED":
         found.append("all streams pass")
     return found
@@ -56,7 +50,7 @@ class StatusJudge:
     """Each host has a thread, since one that is frozen does not answer. Only the caller's thread reads the streams."""
 
     def __init__(self, rack: Rack, seconds: int) -> None:
-        self.pathless: Collection[str] = ()
+        self.unseen: set[str] = set()
         self.longest = 0  # seconds, of any contradiction
         self._rack = rack
         self._streaks = {name: Streaks(seconds) for name in rack.HOSTS}
@@ -81,7 +75,7 @@ class StatusJudge:
             name, status, stamp = self._samples.popleft()
             streaks = self._streaks[name]
             down = {way: streams.ways[way].vlan for way in streams.down_before(tick)}
-            if lasting := streaks.add(contradictions(status, down, self.pathless)):
+            if lasting := streaks.add(contradictions(status, down, self.unseen)):
                 self._violations.append(f"for {streaks.limit} s until {clock(stamp / 1e9)}, {', '.join(lasting)}, "
                                         f"and {name} says {quote(status)}")
             self.longest = max([self.longest, *streaks.ages.values()])
