@@ -12,7 +12,7 @@ use super::path::Path;
 pub(super) struct Company {
     /// Some other peer is heard, and may have sent any frame.
     pub(super) is_heard: bool,
-    /// The VLANs in which such a peer sends data.
+    /// The VLANs in which such a peer sends data, or may do so before the next round.
     pub(super) forwarded: VlanSet,
     /// Signals pass between this endpoint and all other peers in use, of which there is at least one.
     pub(super) has_third_party: bool,
@@ -40,6 +40,11 @@ impl Company {
             } else {
                 is_any_lost |= !report.is_withdrawn;
             }
+        }
+        if company.is_heard {
+            // A VLAN that changes hands can stay with a neighbour for less than a round.
+            let without = |vids: VlanSet, path: &Path| vids.difference(&path.forwarded(readings));
+            company.forwarded.add(&paths.iter().fold(paths[at].peer.shared.clone(), without));
         }
         company.has_third_party &= !is_any_lost;
         company.vouched = company.vouched.difference(&lost);

@@ -82,6 +82,20 @@ fn r8_last_frames_of_a_forwarder_are_no_end_host_to_its_neighbour() {
 }
 
 #[test]
+fn r8_neighbour_that_forwards_between_two_rounds_is_no_end_host() {
+    let mut bench = Bench::with_rack(SITES[0], Some(frames(true)));
+    bench.ports[1].forwarded = std::mem::take(&mut bench.ports[0].forwarded);
+    bench.uplink(Some(Fault::Dead), &[]);
+    bench.run(12);
+    bench.ports[2].forwarded = std::mem::take(&mut bench.ports[1].forwarded);
+    bench.ports[1].own_traffic = Some(sighting(1, Origin::Unknown));
+    bench.run(1);
+    bench.ports[1].own_traffic = None;
+    bench.run(SECOND);
+    assert_eq!(bench.withdrawn(), rack());
+}
+
+#[test]
 fn r8_unicast_of_end_hosts_shows_which_rack_is_cut_off() {
     for hosts in SITES {
         let mut bench = Bench::with_rack(hosts, Some(frames(false)));
