@@ -1,74 +1,9 @@
 //! One test for each class of faults. The tests of the lease classes are in `leases`.
-//!
-//! `SLUICE_SIM_SEEDS` and `SLUICE_SIM_FROM` choose the seeds. `SLUICE_SIM_SEED` runs one, and prints its trace.
-//! `SLUICE_SIM_FAIL_FAST` ends a class at its first violation.
 
-use std::collections::BTreeSet;
-
-use crate::checks::{Verdict, check_run, no_frame_arrives_twice, no_two_hosts_forward_one_vlan};
-use crate::faults::{Class, Plan};
-use crate::silent_hosts::silent_hosts_are_reached;
+use crate::checks::{check_run, no_frame_arrives_twice, no_two_hosts_forward_one_vlan};
+use crate::faults::Class;
+use crate::seeds::run_seeds;
 use crate::status::{conflicts_are_reported, status_matches_forwarding};
-use crate::support::{MS, Random};
-use crate::world::World;
-
-/// Seeds that reach a rare order of events. Every run includes them.
-const RARE: &[(Class, u64)] = &[
-    (Class::WitnessDown, 224),
-    (Class::Shrinking, 9),
-    (Class::PortAndOther, 26),
-    (Class::PortAndOther, 640),
-    (Class::PortsAndOther, 14),
-    (Class::TwoBoxesAndThree, 50),
-    (Class::Degraded, 2),
-    (Class::Degraded, 42),
-    (Class::Switches, 47),
-    (Class::WrongDisk, 421),
-    (Class::WrongDiskAndOther, 360),
-    (Class::WrongDiskAndOther, 370),
-    (Class::Alone, 256),
-    (Class::Retired, 80),
-    (Class::Retired, 278),
-    (Class::TwoDrains, 365),
-    (Class::Switchover, 372),
-    (Class::Retimed, 496),
-    (Class::SilentUnderlay, 395),
-    (Class::SilentUnderlayAndOther, 571),
-    (Class::Ring, 358),
-    (Class::Ring, 491),
-    (Class::Span, 13),
-    (Class::Span, 28),
-    (Class::Span, 29),
-    (Class::Span, 48),
-    (Class::Span, 69),
-    (Class::Span, 245),
-    (Class::SpanThree, 30),
-    (Class::Degraded, 14),
-    (Class::Links, 13),
-    (Class::PortAmidChanges, 4),
-    (Class::Storm, 10),
-    (Class::Degraded, 893_736),
-    (Class::Port, 893_669),
-    (Class::Degraded, 447_384),
-    (Class::Span, 447_319),
-    (Class::Forming, 447_358),
-    (Class::Ring, 447_439),
-    (Class::PortAndOther, 939_198),
-    (Class::Ring, 939_202),
-    (Class::RingThree, 939_234),
-    (Class::WitnessDown, 82_204),
-    (Class::Span, 428_347),
-    (Class::PortAndOther, 428_310),
-    (Class::SpanThree, 428_311),
-    (Class::Span, 88_039),
-    (Class::Ring, 2_000_356),
-    (Class::Ring, 1_000_345),
-    (Class::Degraded, 815_893),
-    (Class::Switches, 239_291),
-    (Class::Degraded, 45_232),
-    (Class::Degraded, 542_896),
-    (Class::LostPeers, 13),
-];
 
 fn check(class: Class) {
     let usual = match class {
@@ -82,40 +17,6 @@ fn check(class: Class) {
         status_matches_forwarding(world)?;
         conflicts_are_reported(world)
     });
-}
-
-/// Calls `run` with a new world for each seed, and fails on any violation. `usual` is the default number of seeds.
-pub(crate) fn run_seeds(class: Class, usual: u64, mut run: impl FnMut(&mut World, u64) -> Verdict) {
-    let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect(name));
-    let (shown, from) = (number("SLUICE_SIM_SEED"), number("SLUICE_SIM_FROM").unwrap_or(0));
-    let rare = RARE.iter().copied().filter(|(of, _)| *of == class).map(|(_, seed)| seed);
-    let count = number("SLUICE_SIM_SEEDS").unwrap_or(usual);
-    let seeds: BTreeSet<u64> = match shown {
-        Some(seed) => [seed].into(),
-        None => (from..from + count).chain(rare).collect(),
-    };
-    let mut violations = 0;
-    for &seed in &seeds {
-        let mut random = Random::new(seed << 8 | class as u64);
-        let mut world = World::new(Plan::new(class, seed, &mut random), random);
-        let verdict = run(&mut world, seed).and_then(|()| silent_hosts_are_reached(&mut world));
-        for (at, line) in world.trace.iter().filter(|_| shown.is_some()) {
-            println!("{:>6}.{:03} {line}", at / MS, at % MS / 1000);
-        }
-        if let Err(violation) = verdict {
-            let faults =
-                world.plan.faults.iter().map(|one| (one.kind, one.host, one.end.is_some()));
-            let (Plan { layout, arbitration, .. }, faults) =
-                (&world.plan, faults.collect::<Vec<_>>());
-            println!(
-                "{class:?} seed {seed}: {violation} ({layout:?}, {arbitration:?}, {faults:?})"
-            );
-            assert!(std::env::var_os("SLUICE_SIM_FAIL_FAST").is_none(), "later seeds were not run");
-            violations += 1;
-        }
-    }
-    println!("{class:?}: {violations} violations in {} seeds", seeds.len());
-    assert_eq!(violations, 0, "`./scripts/sim --failover --seed SEED` shows what happened");
 }
 
 #[test]

@@ -34,7 +34,7 @@ impl World {
         has_majority || self.plan.expectation == Expectation::Survivor && siblings.all(consents)
     }
 
-    /// A sibling that has crashed cannot announce its stop, and a host forgets a stop when it restarts itself.
+    /// A sibling that has crashed or is cut off cannot announce its stop, and a host forgets a stop when it restarts.
     fn has_seen_stop(&self, host: usize, other: usize) -> bool {
         let is_off = |at| {
             let crashes = self.plan.faults.iter().filter(|one| POWER_OFF.contains(&one.kind));
@@ -46,7 +46,9 @@ impl World {
                 && (self.hosts[host].started..=self.now).contains(&one.begin)
                 && !is_off(one.begin)
         };
-        self.has(other, &[Kind::Stop]) && self.plan.faults.iter().any(is_seen)
+        self.has(other, &[Kind::Stop])
+            && self.forwarders.told_of_stop[other][host]
+            && self.plan.faults.iter().any(is_seen)
     }
 
     /// Why nobody can be expected to end an outage of this VLAN now.
@@ -134,6 +136,21 @@ impl World {
                 self.open_trunk_is_mute(vlan),
                 "no other trunk can miss its frames, and status warns of a pseudowire without LACP",
             ),
+            (
+                self.is_guarded(vlan) && !self.is_whole(),
+                "a guard keeps the switch port closed until BPDUs return, and status names it",
+            ),
+        ])
+    }
+
+    /// Why status may call a VLAN on two switches unknown.
+    pub(crate) fn doubt_excuse(&self) -> Excuse {
+        first([
+            (!self.is_whole(), "a fault may hide the state of a switch port"),
+            (
+                self.now < self.plan.traffic_returns(self.now),
+                "802.1D does not tell whether a port forwards, nor MSTP in which VLANs",
+            ),
         ])
     }
 
@@ -157,6 +174,10 @@ impl World {
             (
                 !host.has_seen_opening && !self.sends_to_a_gateway(host, from),
                 "its only frame was lost, and no gateway sees the frames that go to its old place",
+            ),
+            (
+                self.has_misled_a_switch(host),
+                "no gateway announces a server to the switches, so one that has missed its frame stays wrong",
             ),
             (
                 from == HOSTS - 1 && !forwarders().any(|one| self.connects(one, from)),

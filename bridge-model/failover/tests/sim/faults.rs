@@ -13,6 +13,7 @@ use self::Kind::{
     Partition, Pause, PortDead, PortMute, Pruned, Stop, Trunk, TrunkDrill,
 };
 pub(crate) use self::kinds::{KINDS, Kind, OF_A_PORT, POWER_OFF, SILENT};
+use crate::dimensions::Dimensions;
 use crate::gaps::Bound;
 use crate::scenarios::Script;
 use crate::site::{Arbitration, Bfd, EXTERNAL, HOSTS, Layout, VOTERS, VTEPS};
@@ -236,6 +237,30 @@ impl Class {
             || matches!(self, Self::Rebalance | Self::RebalanceAndOther)
     }
 
+    /// Whether the class has a [`Scenario`](lease_faults::Scenario), and chooses its own timers.
+    const fn has_scenario(self) -> bool {
+        Self::Leases as u8 <= self as u8 && self as u8 <= Self::RetimedThenCrash as u8
+    }
+
+    /// The dimensions of which `./scripts/sim --failover --enumerate` runs each combination.
+    pub(crate) const fn enumerated(self) -> &'static [&'static str] {
+        match self {
+            Self::Ring | Self::Span => &[
+                "timers",
+                "version",
+                "failure",
+                "trees",
+                "auto_edge",
+                "alternate_agrees",
+                "root",
+                "costs",
+                "probes",
+            ],
+            Self::Degraded => &["lost", "host1", "kind1", "host2", "kind2", "host3", "kind3"],
+            _ => &[],
+        }
+    }
+
     pub(crate) const fn is_about_a_port(self) -> bool {
         matches!(self, Self::Port | Self::PortAndOther | Self::PortAmidChanges | Self::Rack)
     }
@@ -263,9 +288,38 @@ impl Class {
     }
 }
 
+#[derive(Clone, Copy, Debug)]
+enum Timers {
+    Default,
+    /// A quarter of the default rate. Heartbeats take most of the CPU time of a run.
+    Relaxed,
+    Slow,
+}
+
+impl Timers {
+    const fn of(class: Class) -> &'static [Self] {
+        match class {
+            _ if class.has_scenario() => &[Self::Default],
+            _ if class.is_about_leases() => {
+                &[Self::Default, Self::Default, Self::Default, Self::Slow]
+            }
+            _ => &[Self::Default, Self::Relaxed, Self::Relaxed, Self::Slow],
+        }
+    }
+
+    fn failover(self) -> Failover {
+        match self {
+            Self::Default => Failover::DEFAULT,
+            Self::Relaxed => Failover::new(Duration::from_millis(20), 3).unwrap(),
+            Self::Slow => Failover::new(Duration::from_millis(50), 20).unwrap(),
+        }
+    }
+}
+
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) class: Class,
+    pub(crate) dimensions: Dimensions,
     pub(crate) layout: Layout,
     pub(crate) arbitration: Arbitration,
     pub(crate) bfd: Bfd,
@@ -283,16 +337,11 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// Creates a random fault plan. Every fourth seed has slow timers. Heartbeats take most of the CPU time, so in
-    /// classes that depend little on the heartbeat rate, half of the seeds send heartbeats at a quarter of the default
-    /// rate.
-    pub(crate) fn new(class: Class, seed: u64, random: &mut Random) -> Self {
-        let timers = match seed % 4 {
-            0 => Failover::DEFAULT,
-            3 => Failover::new(Duration::from_millis(50), 20).unwrap(),
-            _ if class.is_about_leases() => Failover::DEFAULT,
-            _ => Failover::new(Duration::from_millis(20), 3).unwrap(),
-        };
+    /// Draws the plan of a seed, with some dimensions [pinned](Dimensions::pinned). The run goes on with its generator.
+    pub(crate) fn new(class: Class, seed: u64, pins: &str) -> (Self, Random) {
+        let random = &mut Random::new(seed << 8 | class as u64);
+        let mut dimensions = Dimensions::pinned(pins);
+        let timers = dimensions.draw("timers", Timers::of(class), &mut random.fork()).failover();
         let expectation = match class {
             Class::NoManagement
             | Class::NoManagementAndOther
@@ -302,11 +351,12 @@ impl Plan {
             | Class::Degraded => Expectation::Survivor,
             _ => Expectation::Majority,
         };
-        let (layout, arbitration) = (random.pick(class.layouts()), Arbitration::Majority);
+        let layout = dimensions.draw("layout", class.layouts(), random);
         let mut plan = Self {
             class,
+            dimensions,
             layout,
-            arbitration,
+            arbitration: Arbitration::Majority,
             bfd: Bfd::All,
             has_probes: class.has_probes(),
             has_learning_vteps: false,
@@ -320,11 +370,7 @@ impl Plan {
         };
         match plan.draw(random) {
             Some(faults) => plan.faults = faults,
-            None if (Class::Leases as u8..=Class::RetimedThenCrash as u8)
-                .contains(&(class as u8)) =>
-            {
-                lease_faults::write(&mut plan, seed, random);
-            }
+            None if class.has_scenario() => lease_faults::write(&mut plan, seed, random),
             None if class == Class::LostPeers => crate::peers::write_faults(&mut plan, random),
             None if matches!(layout, Layout::Ring | Layout::Span) => {
                 tree::write_faults(&mut plan, seed, random);
@@ -339,7 +385,12 @@ impl Plan {
         let silences_peers =
             class == Class::EquallySilent && plan.faults.iter().any(|one| one.host == HOSTS - 1);
         plan.has_learning_vteps = !plan.has_anycast() && !silences_peers && random.below(2) == 0;
-        plan
+        plan.dimensions.record("arbitration", plan.arbitration);
+        plan.dimensions.record("bfd", plan.bfd);
+        plan.dimensions.record("probes", plan.has_probes);
+        plan.dimensions.record("vteps", plan.has_learning_vteps);
+        plan.dimensions.assert_pins_are_used();
+        (plan, random.clone())
     }
 
     pub(crate) fn has(&self, kinds: &[Kind]) -> bool {

@@ -30,6 +30,8 @@ pub(crate) struct Forwarders {
     covered_until: [u64; 2],
     /// For each pair of gateways, the time until which they may be unaware of each other's claims.
     apart_until: [[u64; HOSTS]; HOSTS],
+    /// For each host, the others that it could reach at its last orderly stop.
+    pub(crate) told_of_stop: [[bool; HOSTS]; HOSTS],
 }
 
 impl World {

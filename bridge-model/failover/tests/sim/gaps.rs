@@ -62,7 +62,11 @@ impl Bound {
 impl Plan {
     const fn bound(&self, kind: Kind) -> Bound {
         match kind {
-            Kind::Pruned | Kind::PrunedMute | Kind::PrunedDeaf => Bound::MissingVlan,
+            Kind::Pruned
+            | Kind::PrunedMute
+            | Kind::PrunedDeaf
+            | Kind::CableFrom(_)
+            | Kind::CableTo(_) => Bound::MissingVlan,
             Kind::PortDead | Kind::PortMute | Kind::PortDeaf => Bound::SilentTrunk,
             Kind::Blackhole | Kind::UnderlayMute | Kind::UnderlayDeaf => match self.bfd {
                 Bfd::All => Bound::LostPeers,

@@ -155,21 +155,23 @@ pub(crate) fn timer_changes() -> [(Failover, Failover); 6] {
 
 /// Writes the timers and faults of a lease class. The faults of the scenario come first.
 pub(crate) fn write(plan: &mut Plan, seed: u64, random: &mut Random) {
-    let (scenario, index) = (Scenario::of(seed), usize::try_from(seed).unwrap());
-    let (from, to) = match plan.class {
-        // Shift by one in each cycle of the scenarios, so that every scenario meets every change.
-        Class::Retimed => timer_changes()[(index + index / Scenario::ALL.len()) % 4],
-        Class::RetimedThenCrash => timer_changes()[index % 6],
-        _ => (Failover::DEFAULT, Failover::DEFAULT),
+    let (scenario, change) = match plan.class {
+        Class::RetimedThenCrash => {
+            (Scenario::Healthy, Some(plan.dimensions.in_turn("change", &[0, 1, 2, 3, 4, 5], seed)))
+        }
+        class => (
+            plan.dimensions.in_turn("scenario", &Scenario::ALL, seed),
+            (class == Class::Retimed)
+                .then(|| plan.dimensions.draw("change", &[0, 1, 2, 3], &mut random.fork())),
+        ),
     };
+    let (from, to) = change.map_or((plan.timers, plan.timers), |at| timer_changes()[at]);
     plan.timers = from;
     let ready = plan.ready();
     let lead = if matches!(plan.class, Class::Retimed | Class::Retired) { 320 } else { 100 };
     let begin = ready + lead * MS + random.below(40 * MS);
     let (mut loss, mut calm_from) = (random.pick(&[0, 0, 0, 1]), None);
-    if plan.class != Class::RetimedThenCrash {
-        plan.faults = scenario.faults(begin, random);
-    }
+    plan.faults = scenario.faults(begin, random);
     let mut add = |kind: Kind, host, begin, end| plan.faults.push(Fault { kind, host, begin, end });
     match plan.class {
         Class::LeasesWithoutLog => (0..HOSTS).for_each(|host| add(LogStall, host, ready, None)),

@@ -7,10 +7,10 @@ use bridge_model::assignment::Assignment;
 use failover::Timing;
 
 use crate::checks::{Verdict, no_frame_arrives_twice, no_two_hosts_forward_one_vlan};
-use crate::classes::run_seeds;
 use crate::cluster::ORIGINAL;
 use crate::faults::{Class, Kind};
 use crate::lease_faults::{BACKUP, Scenario, timer_changes};
+use crate::seeds::run_seeds;
 use crate::site::VOTERS;
 use crate::support::MS;
 use crate::world::World;
@@ -104,7 +104,9 @@ fn check_takeovers(class: Class, run: fn(&mut World) -> Verdict) {
     }
     // One takeover in 100 may be slow. Three standard deviations more keep a small sample from failing by chance.
     let (runs, slow) = (timed.len(), timed.iter().filter(|time| **time > TAKEOVER).count());
-    println!("{class:?}: {slow} of {runs} takeovers were slow");
+    if runs > 0 {
+        println!("{class:?}: {slow} of {runs} takeovers were slow");
+    }
     assert!(slow <= runs / 100 + (9 * runs / 100).isqrt(), "too many slow takeovers");
 }
 

@@ -16,6 +16,8 @@ mod cluster;
 #[cfg(test)]
 mod data_plane;
 #[cfg(test)]
+mod dimensions;
+#[cfg(test)]
 mod disk;
 #[cfg(test)]
 mod excuses;
@@ -50,11 +52,15 @@ mod process;
 #[cfg(test)]
 mod racks;
 #[cfg(test)]
+mod rare;
+#[cfg(test)]
 mod rebalance;
 #[cfg(test)]
 mod reuse;
 #[cfg(test)]
 mod scenarios;
+#[cfg(test)]
+mod seeds;
 #[cfg(test)]
 mod silence;
 #[cfg(test)]

@@ -20,6 +20,7 @@ use bridge_model::reuse::{Ledger, Marker, PeerRevisions, Quarantine};
 use bridge_model::topology::{Kind, ObjectRef, Topology};
 use bridge_model::types::{MacAddr, Name, PeerId, Revision, VlanId, Vni};
 
+use crate::seeds;
 use crate::support::Random;
 
 const GATEWAYS: [&str; 2] = ["h0", "h1"];
@@ -470,18 +471,9 @@ fn no_tunnel_joins_two_tenants(from: &Host, to: &Host) -> Verdict {
 
 #[test]
 fn a_reused_vni_or_vid_never_joins_two_tenants() {
-    let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect(name));
-    let shown = number("SLUICE_SIM_SEED");
-    let from = shown.or(number("SLUICE_SIM_FROM")).unwrap_or(0);
-    let count = shown.map_or(number("SLUICE_SIM_SEEDS").unwrap_or(6), |_| 1);
-    let mut violations = 0;
-    for seed in from..from + count {
+    let range = seeds::range("Reuse", 6, 1).filter(|_| !seeds::is_enumerating());
+    seeds::judge("Reuse", range, |seed| {
         let mut world = World::new(seed);
-        if let Err(violation) = world.run(shown.is_some()) {
-            println!("Reuse seed {seed}: {violation} ({:?})", world.mode);
-            violations += 1;
-        }
-    }
-    println!("Reuse: {violations} violations in {count} seeds");
-    assert_eq!(violations, 0, "`./scripts/sim --failover --seed SEED` shows what happened");
+        world.run(seeds::is_traced()).map_err(|violation| format!("{violation} ({:?})", world.mode))
+    });
 }

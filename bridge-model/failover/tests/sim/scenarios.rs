@@ -300,8 +300,15 @@ impl<'a> Script<'a> {
     }
 
     fn degraded(&mut self) {
-        self.begin(&[Crash, ManagementSwitch], WITNESS);
-        (0..3).for_each(|_| self.then_any(&OF_A_GATEWAY[..7]));
+        let kind = self.plan.dimensions.draw("lost", &[Crash, ManagementSwitch], self.random);
+        self.plan.faults.push(Fault { kind, host: WITNESS, begin: self.now, end: None });
+        for [host, kind] in [["host1", "kind1"], ["host2", "kind2"], ["host3", "kind3"]] {
+            self.now += self.any_time() - self.plan.scaled(15);
+            let host = self.plan.dimensions.draw(host, &[0, 1], self.random);
+            let kind = self.plan.dimensions.draw(kind, &OF_A_GATEWAY[..7], self.random);
+            let end = Some(self.now + self.any_time());
+            self.plan.faults.push(Fault { kind, host, begin: self.now, end });
+        }
     }
 
     fn witness_down(&mut self) {

@@ -38,6 +38,8 @@ pub(crate) struct SilentHost {
     location: usize,
     /// When it came there. The other fields are about the time since.
     since: u64,
+    /// The index in the ledger of its frame.
+    frame: usize,
     /// For each gateway, when it last had the right place, or reason to have it.
     known_at: [Option<u64>; HOSTS],
     /// No gateway forwarded the VLAN when it came.
@@ -174,6 +176,7 @@ impl World {
             mac,
             location,
             since: now,
+            frame: self.ledger.0.len(),
             is_in_gap,
             ..SilentHost::default()
         });

@@ -5,9 +5,9 @@ use std::time::Duration;
 use bridge_model::topology::Failover;
 
 use crate::checks::{Verdict, no_frame_arrives_twice, no_two_hosts_forward_one_vlan};
-use crate::classes::run_seeds;
 use crate::cluster::ORIGINAL;
 use crate::faults::{Class, Fault, Kind, Plan};
+use crate::seeds::run_seeds;
 use crate::site::{Layout, WITNESS};
 use crate::support::Random;
 use crate::world::World;
@@ -41,7 +41,7 @@ pub(crate) fn draw(plan: &Plan, random: &mut Random) -> u64 {
 }
 
 pub(crate) fn write_faults(plan: &mut Plan, seed: u64, random: &mut Random) {
-    let (kind, hits_witness) = EVENTS[event(seed)];
+    let (kind, hits_witness) = plan.dimensions.in_turn("event", &EVENTS, seed);
     let (one, begin) = (random.pick(&[0, 1]), plan.ready() + plan.scaled(100));
     let timers = Failover::new(Duration::from_millis(25), 4).unwrap();
     let end = kind.map(|_| begin + plan.scaled(random.pick(&[400, 1000, 4000])));

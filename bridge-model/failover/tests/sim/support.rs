@@ -16,6 +16,11 @@ impl Random {
         Self(seed)
     }
 
+    /// Returns an independent generator, and leaves the draws of this one as they are.
+    pub(crate) fn fork(&self) -> Self {
+        Self(Self(!self.0).next())
+    }
+
     fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut word = self.0;

@@ -35,7 +35,7 @@ impl World {
         }
         if from == at && known.is_none() {
             let is_alone = |host| self.data_plane(host).is_some_and(DataPlane::lacks_mlag_sibling);
-            let is_unmerged = self.plan.layout.gateways().any(is_alone);
+            let is_unmerged = self.plan.layout.gateways().any(is_alone) || self.is_down(frame.vlan);
             self.ledger.flood(frame);
             self.ledger.update(frame, |sent| sent.is_unmerged = is_unmerged);
         }

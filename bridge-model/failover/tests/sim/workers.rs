@@ -174,6 +174,15 @@ impl Workers {
         if is_tentative && self.macs.get(&(inside.fid, frame.source)).is_some_and(is_elsewhere) {
             return;
         }
+        let is_on_no_trunk = |at: &BridgePortId| match image.route(inside.fid, *at) {
+            BridgePortRoute::Port { interface, .. } => interface < TRUNK,
+            route => route != BridgePortRoute::Retired,
+        };
+        let is_announcement = frame.number == 0 && matches!(ingress, Ingress::Trunk(_));
+        if is_announcement && self.macs.get(&(inside.fid, frame.source)).is_some_and(is_on_no_trunk)
+        {
+            return;
+        }
         if is_tentative || !inside.mark.is_redirected {
             self.learn(io.now, &image, (inside.fid, frame.source), inside.from);
         }

@@ -322,6 +322,8 @@ impl World {
             return self.at(end.unwrap(), SimEvent::Task(host, Some(run), task));
         }
         if matches!(task, Task::Exit) {
+            self.forwarders.told_of_stop[host] =
+                std::array::from_fn(|to| self.are_in_contact(host, to));
             self.kill(host);
             return self.start(host);
         }

@@ -99,13 +99,18 @@ impl World {
         let is_excused = is_deaf(from)
             || is_deaf(host.location)
             || self.silent_host_excuse(&host, from).is_some();
-        // A tree may block the way of an announcement for a while.
-        flow.was_hindered |= is_excused || self.plan.tree.is_some();
+        flow.was_hindered |= is_excused;
         if is_excused || !flow.controls.iter().all(has_arrived) || !flow.is_failing {
             (flow.is_failing, flow.stale_since, flow.curable_since) = (true, None, None);
             return;
         }
-        let is_curable = !flow.was_hindered || self.are_strays_repaired(&host, from);
+        let is_curable = match (self.plan.tree.is_some(), flow.was_hindered) {
+            (false, false) => true,
+            // A gateway cannot tell a stray from a frame that it carries in transit.
+            (true, true) if self.physical_locations().contains(&from) => false,
+            // A tree may block the way of an announcement for a while.
+            (true, _) | (_, true) => self.are_strays_repaired(&host, from),
+        };
         flow.stale_since.get_or_insert(sent.at);
         flow.curable_since = is_curable.then(|| flow.curable_since.unwrap_or(sent.at));
         let clocks = [
@@ -129,24 +134,28 @@ impl World {
     }
 
     /// Describes where each table has a MAC.
-    fn entries(&self, vlan: usize, mac: u8) -> String {
+    pub(crate) fn entries(&self, vlan: usize, mac: u8) -> String {
         let of_host = |host| {
             let at = self.data_plane(host)?.locate(vlan, mac)?;
             Some(format!("h{host} at {} {:?}", at.port, at.vid))
         };
         let vteps = self.vteps.each_ref().map(|vtep| vtep.macs.get(&(vlan, mac)));
         let hosts = (0..HOSTS).filter_map(of_host).collect::<Vec<_>>().join(", ");
-        format!(
-            "the switch has it at {:?}, the VTEPs at {vteps:?}, {hosts}",
-            self.switch.port_of(vlan, mac)
-        )
+        let switches = match self.plan.tree {
+            Some(_) => format!("the switches have it at {:?}", self.switches.ports_of(vlan, mac)),
+            None => format!("the switch has it at {:?}", self.switch.port_of(vlan, mac)),
+        };
+        format!("{switches}, the VTEPs at {vteps:?}, {hosts}")
     }
 
     /// Whether misdirected frames reach a gateway that can tell the forwarder, whose table has the silent host.
     fn are_strays_repaired(&self, host: &SilentHost, from: usize) -> bool {
         let (gateways, vlan) = (|| self.plan.layout.gateways(), host.vlan());
-        let hears =
-            |one| self.has_path(one, vlan) && gateways().all(|other| self.connects(one, other));
+        let hears = |one| {
+            self.has_path(one, vlan)
+                && !self.has_silent_cable(one)
+                && gateways().all(|other| self.connects(one, other))
+        };
         gateways().all(hears)
             && self.sends_to_a_gateway(host, from)
             && gateways().any(|one| self.forwards(one, vlan) && self.has_right_entry(one, host))

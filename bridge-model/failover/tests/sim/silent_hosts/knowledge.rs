@@ -61,10 +61,19 @@ impl World {
         let host = self.silent.hosts[index];
         // After a flush, MAC sync can bring back the old place from a gateway that has missed the move.
         let side = self.data_plane(gateway).and_then(|plane| plane.side_of(host.vlan(), mac));
+        self.note(format!("h{gateway}: announces {mac:#x}, which it has on the side {side:?}"));
         let has_relapsed = self.silent.flushed_at[gateway] > host.known_at[gateway]
             && self.physical_locations().contains(&host.location)
             && side == Some(MacSide::Overlay);
         self.silent.hosts[index].is_misannounced |= has_relapsed || !self.knows(gateway, &host);
+    }
+
+    /// Whether the frame of a server in a tree has missed the other switch, or has looped.
+    pub(crate) fn has_misled_a_switch(&self, host: &SilentHost) -> bool {
+        let (servers, copies) = (self.physical_locations(), self.ledger.0[host.frame].copies);
+        self.plan.tree.is_some()
+            && servers.contains(&host.location)
+            && servers.iter().any(|at| *at != host.location && copies[*at] != 1)
     }
 
     /// Whether the switch or VTEP at the location `from` sends the frames for a silent host to a gateway.

@@ -117,7 +117,7 @@ impl World {
             return;
         };
         let vid = match bpdu {
-            BpduFrame::Single(tree, _) if self.setup().is_per_vlan => Some(site::vids()[tree]),
+            BpduFrame::Single(tree, _) if self.setup().has_two_trees() => Some(site::vids()[tree]),
             BpduFrame::Foreign { .. } => Some(site::vids()[0]),
             _ => None,
         };

@@ -2,13 +2,13 @@
 
 use failover::coverage::{LegState, VlanState};
 
-use super::faults::STATUS_LAG;
 use super::protocol::{HELLO, State};
 use super::switches::EDGE;
+use super::watch::Watch;
 use super::{DIRECT, Payload, SERVERS, pseudowire};
 use crate::checks::{Verdict, describe, has_arrived, no_two_hosts_forward_one_vlan};
-use crate::classes::run_seeds;
 use crate::faults::{Class, Kind};
+use crate::seeds::run_seeds;
 use crate::site::{self, Arbitration, HOSTS, Layout};
 use crate::support::MS;
 use crate::traffic::{self, BROADCAST, Frame, Sent};
@@ -19,6 +19,14 @@ pub(super) const COMPUTE: usize = HOSTS - 1;
 const LOCATIONS: [usize; 3] = [SERVERS[0], SERVERS[1], COMPUTE];
 /// In milliseconds, on the default timers.
 const LONGEST_HOLD_DOWN: u64 = 64_000;
+
+/// What frames between the end hosts of a VLAN have shown.
+pub(super) struct Paths {
+    /// A frame that was lost although it had a path.
+    pub(super) lost: Option<String>,
+    /// The switches whose servers reach the overlay.
+    reached: usize,
+}
 
 impl World {
     pub(crate) fn send_from_server(&mut self, location: usize, frame: Frame) {
@@ -44,10 +52,11 @@ impl World {
         }
         let sent = first..self.ledger.0.len();
         self.run_until(self.now + 2 * MS);
-        self.ledger.0[sent].iter().find(|one| !has_arrived(self, one)).map(describe)
+        let lost = self.ledger.0[sent].iter().find(|one| !has_arrived(self, one))?;
+        Some(format!("{}; {}", describe(lost), self.entries(vlan, lost.frame.destination)))
     }
 
-    fn is_whole(&self) -> bool {
+    pub(crate) fn is_whole(&self) -> bool {
         self.hosts.iter().all(|host| host.faults.is_empty())
     }
 
@@ -55,6 +64,10 @@ impl World {
         let far = if port == DIRECT { Kind::CableFrom(1 - switch) } else { Kind::CableTo(switch) };
         self.is_plugged(switch, port)
             && !self.has(port, &[Kind::CableFrom(switch), far, Kind::Pause])
+    }
+
+    pub(crate) fn has_silent_cable(&self, host: usize) -> bool {
+        self.has(host, &[0, 1].map(Kind::CableFrom)) || self.has(host, &[0, 1].map(Kind::CableTo))
     }
 
     fn switches_have_a_path(&self) -> bool {
@@ -87,7 +100,7 @@ impl World {
 
     /// Whether the tree's path between the switches has lost the direction towards the root.
     pub(crate) fn tree_is_misled(&self, vlan: usize) -> bool {
-        let root = self.setup().root ^ (vlan & usize::from(self.setup().is_per_vlan));
+        let root = self.setup().root ^ (vlan & usize::from(self.setup().has_two_trees()));
         let is_open = |port| self.switches.state(1 - root, port, vlan) == State::Forwarding;
         (0..=DIRECT).any(|port| {
             let far =
@@ -97,20 +110,28 @@ impl World {
                 && !self.has(port, &[Kind::CableFrom(root), Kind::CableTo(1 - root)])
         })
     }
+
+    /// Whether a guard blocks a switch port in this VLAN.
+    pub(crate) fn is_guarded(&self, vlan: usize) -> bool {
+        (0..2).any(|at| self.switches.is_guarded(at, at, vlan))
+    }
+
+    pub(super) fn try_paths(&mut self, vlan: usize) -> Paths {
+        let is_joined = self.switches_have_a_path();
+        let across = self.loss(vlan, SERVERS).filter(|_| is_joined);
+        let [one, other] = SERVERS.map(|servers| self.loss(vlan, [servers, COMPUTE]));
+        let reached = usize::from(one.is_none()) + usize::from(other.is_none());
+        // A VLAN has one forwarder, which may reach only one half of a split network.
+        let overlay = if is_joined { one.or(other) } else { one.and(other) };
+        Paths { lost: across.or_else(|| overlay.filter(|_| self.overlay_has_a_path())), reached }
+    }
 }
 
-pub(super) fn traffic_passes(world: &mut World, vlan: usize) -> Verdict {
-    let is_joined = world.switches_have_a_path();
-    let across = world.loss(vlan, SERVERS).filter(|_| is_joined);
-    let [one, other] = SERVERS.map(|servers| world.loss(vlan, [servers, COMPUTE]));
-    // A VLAN has one forwarder, which may reach only one half of a split network.
-    let overlay = if is_joined { one.or(other) } else { one.and(other) };
-    let lost = across.or_else(|| overlay.filter(|_| world.overlay_has_a_path()));
-    lost.map_or(Ok(()), |sent| Err(format!("unreachable: {sent}")))
-}
-
-fn status_is_true(world: &mut World, vlan: usize) -> Verdict {
-    let reached = SERVERS.iter().filter(|at| world.loss(vlan, [**at, COMPUTE]).is_none()).count();
+pub(super) fn status_is_true(
+    world: &World,
+    vlan: usize,
+    &Paths { reached, .. }: &Paths,
+) -> Verdict {
     let attached = (0..2).filter(|at| (0..2).any(|host| world.is_plugged(*at, host))).count();
     let is_whole = world.is_whole();
     let is_open = |switch, port| world.switches.state(switch, port, vlan) == State::Forwarding;
@@ -134,7 +155,7 @@ fn status_is_true(world: &mut World, vlan: usize) -> Verdict {
                     && !world.may_show_withdrawal();
                 reached > 0 && (was_interconnect || !is_redundant)
             }
-            VlanState::Unknown => !is_whole,
+            VlanState::Unknown => world.doubt_excuse().is_some(),
             VlanState::Down => reached < 2,
             VlanState::Duplicated => false,
         });
@@ -177,21 +198,9 @@ fn no_frame_loops_or_arrives_twice(world: &World) -> Verdict {
     Ok(())
 }
 
-/// Checks traffic throughout `period`, and status once it has had its time. Then the silent end hosts speak once.
-fn check_period(world: &mut World, period: std::ops::Range<u64>, status_from: u64) -> Verdict {
-    for at in period.step_by(250_000_000) {
-        world.run_until(at);
-        no_frame_loops_or_arrives_twice(world)?;
-        for vlan in 0..2 {
-            if world.tree_excuse(vlan).is_none() {
-                let mut verdict = traffic_passes(world, vlan);
-                if world.now >= status_from {
-                    verdict = verdict.and_then(|()| status_is_true(world, vlan));
-                }
-                verdict.or_else(|violation| world.hand_back_excuse().map(drop).ok_or(violation))?;
-            }
-        }
-    }
+/// Watches until just before `event`. Then the silent end hosts speak once, so that the event finds entries to spoil.
+fn approach(world: &mut World, watch: &mut Watch, event: u64) -> Verdict {
+    watch.until(world, event - 100 * MS)?;
     for mac in LOCATIONS.into_iter().flat_map(traffic::vms) {
         for vlan in 0..2 {
             world.send(vlan, mac, BROADCAST);
@@ -201,7 +210,7 @@ fn check_period(world: &mut World, period: std::ops::Range<u64>, status_from: u6
 }
 
 /// Checks that a site without faults gets back all that was withdrawn, and that status then says so.
-fn withdrawals_end(world: &mut World) -> Verdict {
+fn withdrawals_end(world: &mut World, watch: &mut Watch) -> Verdict {
     if !(world.is_whole() && world.may_show_withdrawal()) {
         return Ok(());
     }
@@ -210,32 +219,33 @@ fn withdrawals_end(world: &mut World) -> Verdict {
         if world.now > limit {
             return Err("stuck: a withdrawal outlasts its hold-down".to_owned());
         }
-        world.run_until(world.now + HELLO);
+        watch.until(world, world.now + HELLO)?;
     }
-    check_period(world, world.now..world.now + HELLO, 0)
+    watch.until(world, world.now + HELLO)
+}
+
+fn run(world: &mut World) -> Verdict {
+    let (first, limit) = (world.plan.faults[0], world.plan.tree_limit());
+    let watch = &mut Watch::from(first.begin - 150 * MS);
+    approach(world, watch, first.begin)?;
+    match (world.plan.class, first.end) {
+        (Class::Guarded, _) => pseudowire::guard_is_named(world, watch)?,
+        (Class::Ring | Class::Span, Some(repair)) => {
+            pseudowire::closed_port_is_reported(world, watch, first.begin + limit)?;
+            approach(world, watch, repair)?;
+            pseudowire::repair_costs_no_time_of_the_tree(world, watch, repair + limit)?;
+        }
+        _ => {}
+    }
+    watch.until(world, world.plan.status_settles(world.plan.last_change()) + HELLO)?;
+    withdrawals_end(world, watch)
 }
 
 fn check(class: Class) {
     run_seeds(class, 2, |world, _| {
-        let (first, limit) = (world.plan.faults[0], world.plan.tree_limit());
-        let before = |change| change - 100 * MS;
-        check_period(world, before(first.begin)..first.begin, u64::MAX)?;
-        let mut settled = world.plan.last_change() + limit;
-        if class == Class::Guarded {
-            pseudowire::guard_is_named(world)?;
-        } else if matches!(class, Class::Ring | Class::Span) {
-            pseudowire::closed_port_is_reported(world, first.begin + limit)?;
-            check_period(
-                world,
-                first.begin + limit..before(first.end.unwrap()),
-                first.begin + STATUS_LAG,
-            )?;
-            pseudowire::repair_costs_no_time_of_the_tree(world, settled)?;
-        } else {
-            settled += limit;
-        }
-        check_period(world, settled..settled + 3 * HELLO, settled + 2 * HELLO)?;
-        withdrawals_end(world)
+        let verdict = run(world);
+        // A loop explains whatever else has gone wrong.
+        no_frame_loops_or_arrives_twice(world).and(verdict)
     });
 }
 

@@ -8,6 +8,7 @@ mod faults;
 mod protocol;
 mod pseudowire;
 mod switches;
+mod watch;
 
 use std::rc::Rc;
 

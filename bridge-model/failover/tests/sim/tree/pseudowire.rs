@@ -1,7 +1,9 @@
 //! Checks a pseudowire while the tree is at work: what status says of a closed port, and what a repair costs.
 
-use super::checks::{COMPUTE, traffic_passes};
+use super::checks::COMPUTE;
+use super::faults::Trees;
 use super::protocol::{HELLO, State, Version};
+use super::watch::Watch;
 use super::{DIRECT, SERVERS};
 use crate::checks::Verdict;
 use crate::faults::Kind;
@@ -15,16 +17,21 @@ const STEP: u64 = 50 * MS;
 const REROUTE: u64 = 150;
 
 /// Returns the longest time until `end` for which `is_wrong` holds for one VLAN.
-fn longest(world: &mut World, end: u64, is_wrong: impl Fn(&mut World, usize) -> bool) -> u64 {
+fn longest(
+    world: &mut World,
+    watch: &mut Watch,
+    end: u64,
+    is_wrong: impl Fn(&mut World, usize) -> bool,
+) -> Result<u64, String> {
     let (mut since, mut longest) = ([None; 2], 0);
     while world.now + 2 * STEP < end {
-        world.run_until(world.now + STEP);
+        watch.until(world, world.now + STEP)?;
         for (vlan, since) in since.iter_mut().enumerate() {
             *since = is_wrong(world, vlan).then(|| since.unwrap_or(world.now));
             longest = longest.max(since.map_or(0, |at| world.now - at));
         }
     }
-    longest
+    Ok(longest)
 }
 
 impl World {
@@ -44,20 +51,20 @@ impl World {
 }
 
 /// Checks that a forwarder without its pseudowire does not call a VLAN passing while its switch port is closed.
-pub(super) fn closed_port_is_reported(world: &mut World, end: u64) -> Verdict {
+pub(super) fn closed_port_is_reported(world: &mut World, watch: &mut Watch, end: u64) -> Verdict {
     if !world.has_clean_cut() {
         return Ok(());
     }
-    let untold = longest(world, end, |world, vlan| {
+    let untold = longest(world, watch, end, |world, vlan| {
         (0..2).any(|host| {
             world.data_plane(host).is_some_and(|plane| plane.watch.is_cut())
                 && world.forwards(host, vlan)
                 && world.switches.state(host, host, vlan) != State::Forwarding
                 && world.says_it_passes(host, vlan)
         })
-    });
+    })?;
     // An MST port that is blocked in one instance says nothing new until that has aged out.
-    let limit = if world.setup().is_mstp { 3 * HELLO } else { 3 * HELLO / 2 };
+    let limit = if world.setup().trees == Trees::Multiple { 3 * HELLO } else { 3 * HELLO / 2 };
     if untold > limit {
         Err(format!("untold: a closed port, for {} ms", untold / MS))
     } else {
@@ -66,7 +73,11 @@ pub(super) fn closed_port_is_reported(world: &mut World, end: u64) -> Verdict {
 }
 
 /// Checks a repair after which the tree keeps the switches' own link, so that a plain cable would cost nothing.
-pub(super) fn repair_costs_no_time_of_the_tree(world: &mut World, end: u64) -> Verdict {
+pub(super) fn repair_costs_no_time_of_the_tree(
+    world: &mut World,
+    watch: &mut Watch,
+    end: u64,
+) -> Verdict {
     let setup = world.setup();
     if !world.has_clean_cut() || setup.costs.iter().any(|cost| *cost < setup.costs[DIRECT]) {
         return Ok(());
@@ -75,9 +86,9 @@ pub(super) fn repair_costs_no_time_of_the_tree(world: &mut World, end: u64) -> V
         world.plan.scaled(REROUTE)
     } else {
         world.plan.scaled(Bound::ReturningPseudowire.ms())
-            + u64::from(setup.is_per_vlan) * HELLO * 5 / 4
+            + u64::from(setup.has_two_trees()) * HELLO * 5 / 4
     };
-    let gap = longest(world, end, |world, vlan| traffic_passes(world, vlan).is_err());
+    let gap = longest(world, watch, end, |world, vlan| world.try_paths(vlan).lost.is_some())?;
     if gap > limit {
         Err(format!("slow: the repair stops a VLAN for {} ms", gap / MS))
     } else {
@@ -86,9 +97,9 @@ pub(super) fn repair_costs_no_time_of_the_tree(world: &mut World, end: u64) -> V
 }
 
 /// Checks that the surviving gateway names a guard if, and only if, one blocks its port.
-pub(super) fn guard_is_named(world: &mut World) -> Verdict {
+pub(super) fn guard_is_named(world: &mut World, watch: &mut Watch) -> Verdict {
     let fault = world.plan.faults[0];
-    world.run_until(fault.begin + world.plan.guard_named());
+    watch.until(world, fault.begin + world.plan.guard_named())?;
     let host = 1 - fault.host;
     let is_guarded = (0..2).any(|vlan| world.switches.is_guarded(host, host, vlan));
     let reasons = world.probe_reasons(host);

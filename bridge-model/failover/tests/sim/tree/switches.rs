@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::faults::Trees;
 use super::protocol::{BpduFrame, Habits, Instance, PORTS, State, Version};
 use super::{Event, Payload, SERVERS};
 use crate::site;
@@ -19,11 +20,14 @@ pub(crate) struct Setup {
     pub(super) habits: Habits,
     /// The root of the first tree.
     pub(super) root: usize,
-    /// The second VLAN has a tree of its own, with the other switch as its root.
-    pub(super) is_per_vlan: bool,
-    /// The two trees are those of an MSTP region instead of PVST+.
-    pub(super) is_mstp: bool,
+    pub(super) trees: Trees,
     pub(super) costs: [u32; PORTS],
+}
+
+impl Setup {
+    pub(super) fn has_two_trees(self) -> bool {
+        self.trees != Trees::Common
+    }
 }
 
 #[derive(Debug, Default)]
@@ -34,6 +38,8 @@ pub(crate) struct Switches {
     macs: BTreeMap<(usize, usize, u8), usize>,
     /// The times at which a port has begun to forward.
     pub(super) openings: Vec<u64>,
+    /// When a port last changed its state.
+    pub(super) changed_at: u64,
     /// The BPDUs that gateways have got as bytes, and may send on.
     pub(super) punted: BTreeMap<Vec<u8>, BpduFrame>,
     /// The times at which the PVST+ frame of a third switch has gone round.
@@ -43,11 +49,14 @@ pub(crate) struct Switches {
 }
 
 impl Switches {
-    pub(crate) fn new(Setup { version, habits, root, is_per_vlan, costs, .. }: Setup) -> Self {
+    pub(crate) fn new(setup @ Setup { version, habits, root, costs, .. }: Setup) -> Self {
         let tree = |tree| {
             [0, 1].map(|at| Instance::new(version, habits, 1 + (at ^ root ^ tree) as u64, costs))
         };
-        Self { trees: (0..=usize::from(is_per_vlan)).map(tree).collect(), ..Self::default() }
+        Self {
+            trees: (0..=usize::from(setup.has_two_trees())).map(tree).collect(),
+            ..Self::default()
+        }
     }
 
     pub(super) fn state(&self, switch: usize, port: usize, vlan: usize) -> State {
@@ -59,6 +68,10 @@ impl Switches {
     pub(crate) fn edges_with(&self, vlan: usize, mac: u8) -> impl Iterator<Item = usize> {
         let has = move |switch: &usize| self.macs.get(&(*switch, vlan, mac)) == Some(&EDGE);
         (0..2).filter(has).map(|switch| SERVERS[switch])
+    }
+
+    pub(crate) fn ports_of(&self, vlan: usize, mac: u8) -> [Option<usize>; 2] {
+        [0, 1].map(|switch| self.macs.get(&(switch, vlan, mac)).copied())
     }
 
     pub(crate) fn leave_edges(&mut self, vlan: usize, mac: u8) {
@@ -80,7 +93,7 @@ impl World {
         for tree in 0..self.switches.trees.len() {
             (0..2).for_each(|switch| self.step(switch, tree));
         }
-        if (self.setup().is_mstp || !self.setup().is_per_vlan) && self.random.below(8) == 0 {
+        if self.setup().trees != Trees::PerVlan && self.random.below(8) == 0 {
             self.reach_switch(0, EDGE, Payload::Bpdu(BpduFrame::Foreign { hops: 0 }));
         }
         self.soon(5 * MS, 25 * MS, SimEvent::Tree(Event::Tick));
@@ -88,7 +101,7 @@ impl World {
 
     fn step(&mut self, switch: usize, tree: usize) {
         let carrier = std::array::from_fn(|port| self.has_carrier(switch, port));
-        let Switches { trees, macs, openings, shown, .. } = &mut self.switches;
+        let Switches { trees, macs, openings, shown, changed_at, .. } = &mut self.switches;
         let (count, instance) = (trees.len(), &mut trees[tree][switch]);
         let bpdus = instance.step(self.now, carrier);
         for (at, port) in instance.ports.iter_mut().enumerate() {
@@ -99,6 +112,7 @@ impl World {
         let states = instance.ports.map(|port| port.state);
         let before = shown.insert((switch, tree), states).unwrap_or_default();
         if before != states {
+            *changed_at = self.now;
             let opens =
                 (0..PORTS).any(|at| states[at] == State::Forwarding && before[at] != states[at]);
             openings.extend(opens.then_some(self.now));
@@ -108,7 +122,7 @@ impl World {
         for (port, bpdu) in bpdus.into_iter().enumerate() {
             if let Some(bpdu) = bpdu {
                 let of_tree = |tree: usize| self.switches.trees[tree][switch].bpdu(self.now, port);
-                let frame = if self.setup().is_mstp {
+                let frame = if self.setup().trees == Trees::Multiple {
                     BpduFrame::Multiple([0, 1].map(of_tree))
                 } else {
                     BpduFrame::Single(tree, bpdu)
