@@ -141,8 +141,10 @@ impl Announcer {
                 && site.fid_of(&job.bridge) == Some(job.fid)
                 && (!job.needs_lease || has(forwarded, &job.link))
         };
-        let is_current = |fid, known: &KnownMac| {
-            port_of(fid, known.mac).is_none_or(|port| Some(port) == known.port())
+        let is_current = |job: &Job, known: &KnownMac| match port_of(job.fid, known.mac) {
+            Some(port) => Some(port) == known.port(),
+            // The VTEP's frames would be unknown unicast, which only the DF of an MLAG passes on.
+            None => job.audience != Audience::Vteps || has(forwarded, &job.link),
         };
         self.queue.take_due(now, room, is_valid, is_current)
     }

@@ -180,7 +180,7 @@ impl Queue {
         now: Duration,
         room: usize,
         is_valid: impl Fn(&Job) -> bool,
-        is_current: impl Fn(Fid, &KnownMac) -> bool,
+        is_current: impl Fn(&Job, &KnownMac) -> bool,
     ) -> Vec<Rarp> {
         let mut due = Vec::new();
         for lanes in &mut self.lanes {
@@ -210,13 +210,13 @@ impl Job {
     fn take_turn(
         &mut self,
         due: &mut Vec<Rarp>,
-        is_current: impl Fn(Fid, &KnownMac) -> bool,
+        is_current: impl Fn(&Self, &KnownMac) -> bool,
         mut has_rate: impl FnMut(&Self) -> bool,
     ) {
         let (fid, is_tentative) = (self.fid, self.audience == Audience::Gateways);
         for _ in 0..TURN {
             let Some(known) = self.macs.front() else { return };
-            if is_current(fid, known) {
+            if is_current(self, known) {
                 if !has_rate(self) {
                     return;
                 }

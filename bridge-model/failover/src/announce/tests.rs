@@ -218,6 +218,16 @@ fn round_of_an_mlag_goes_to_the_vteps_without_a_lease() {
 }
 
 #[test]
+fn only_the_df_of_an_mlag_announces_a_mac_that_its_table_lacks() {
+    for (forwarded, vteps) in [(vlan("gw"), 3), (Vids::new(), 0)] {
+        let mut bench = Bench::populated();
+        bench.add(&Round { scope: Scope::Mlag, ..bench.round() });
+        (bench.forwarded, bench.table) = (forwarded, BTreeMap::new());
+        assert_eq!(bench.run(10).len(), vteps);
+    }
+}
+
+#[test]
 fn each_receiver_has_its_own_rate_and_those_with_guests_come_first() {
     let mut bench = Bench::new(SITE);
     bench.learn(1..=20_000, "gw");
