@@ -373,16 +373,18 @@ impl Claims {
         forwarded
     }
 
-    /// Returns the VIDs that siblings forwarded by claims which have expired between these times.
-    pub(crate) fn expired_between(&self, earlier: Duration, now: Duration) -> Vids {
-        let mut expired = Vids::new();
+    /// Returns the VIDs that siblings forwarded, by the time of their last claims. Claims that had expired by `since` are
+    /// left out.
+    pub(crate) fn last_forwarded(&self, since: Duration) -> BTreeMap<Duration, Vids> {
+        let mut forwarded: BTreeMap<Duration, Vids> = BTreeMap::new();
         for (name, segment) in &self.segments {
             let runs = segment.layout.siblings.keys().flat_map(|host| segment.runs_of(host));
-            for run in runs.filter(|run| run.is_live(earlier) && !run.is_live(now)) {
-                expired.entry(name.clone()).or_default().add(&run.forwarded());
+            for run in runs.filter(|run| run.is_live(since)) {
+                let at_that_time = forwarded.entry(run.last_heard).or_default();
+                at_that_time.entry(name.clone()).or_default().add(&run.forwarded());
             }
         }
-        expired
+        forwarded
     }
 
     /// The conflicts that have lasted for the hold time.

@@ -70,9 +70,10 @@ impl Announcements {
         Self { unannounced: contested(host), ..Self::default() }
     }
 
-    /// The VIDs that another gateway could forward, and that were not open at the last look.
-    pub(super) fn closed(&self) -> Vids {
-        vids::without(&self.contested, &self.open)
+    /// The VIDs that another gateway could forward, but for those of `forwarded` that were open at the last look too.
+    pub(super) fn closed(&self, mut forwarded: Vids) -> Vids {
+        vids::keep(&mut forwarded, &self.open);
+        vids::without(&self.contested, &forwarded)
     }
 
     /// Begins a series, which replaces the earlier ones of its scope for these VIDs.

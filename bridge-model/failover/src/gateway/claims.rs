@@ -45,7 +45,7 @@ impl Gateway {
         self.now = now;
         let mut outgoing = Vec::new();
         if !received.is_empty() || self.claims.due().is_some_and(|due| due <= now) {
-            self.note_expired_claims(now);
+            self.note_last_claims(now);
             outgoing = self.claims.poll(now, &self.facts(now), received);
             self.follow_vacancies(now);
             if self.bases().any(|basis| basis == Basis::Claim) {

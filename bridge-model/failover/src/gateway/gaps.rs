@@ -31,19 +31,22 @@ impl Gap {
 }
 
 impl Gateway {
-    /// Dates the vacancies that dead forwarders leave, whose claims outlive them by a hold time. A poll may drop those
-    /// claims, so this comes first.
-    pub(super) fn note_expired_claims(&mut self, now: Duration) {
+    /// Dates the vacancies that the next poll may show. They begin with the forwarder's last claim, which that poll may
+    /// replace or drop.
+    pub(super) fn note_last_claims(&mut self, now: Duration) {
         let earlier = now.saturating_sub(self.claims.timing().claim_hold());
-        self.vacancies.enter(earlier, self.claims.expired_between(earlier, now));
+        for (heard_at, vids) in self.claims.last_forwarded(earlier).into_iter().rev() {
+            self.vacancies.enter(heard_at, vids);
+        }
     }
 
-    /// Times the VIDs that no gateway is known to forward.
+    /// Times the VIDs that no gateway is known to forward. They count from the last look, which a stall makes long ago.
     pub(super) fn follow_vacancies(&mut self, now: Duration) {
         let claimed = self.peer_claims().into_values();
-        let vacant =
-            claimed.fold(self.announcements.closed(), |rest, it| vids::without(&rest, &it));
-        self.vacancies.follow(now, vacant);
+        let vacant = claimed.fold(self.announcements.closed(self.forwarded()), |rest, it| {
+            vids::without(&rest, &it)
+        });
+        self.vacancies.follow(std::mem::replace(&mut self.vacancies_at, now), vacant);
     }
 
     /// Records the gaps of those `opened` VIDs that were vacant.

@@ -173,6 +173,8 @@ pub struct Gateway {
     claims: Claims,
     gaps: Vec<Gap>,
     vacancies: Onsets,
+    /// When the vacancies were last followed.
+    vacancies_at: Duration,
     trunk_faults: Faults,
     trunk_faults_at: Duration,
     moves: Moves,
@@ -234,6 +236,7 @@ impl Gateway {
             claims: Claims::new(now, run, host),
             gaps: Vec::new(),
             vacancies: Onsets::default(),
+            vacancies_at: now,
             trunk_faults: Faults::new(),
             trunk_faults_at: now,
             moves: Moves::default(),

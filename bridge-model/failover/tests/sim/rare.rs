@@ -27,6 +27,11 @@ pub(crate) const RARE: &[(Class, u64, &str)] = &[
     (Degraded, 2, "timers=Relaxed"),
     (Degraded, 14, "timers=Relaxed"),
     (Degraded, 42, "timers=Relaxed"),
+    (
+        Degraded,
+        586,
+        "timers=Slow layout=Pair lost=Crash host1=1 kind1=Pause host2=1 kind2=Pause host3=0 kind3=Management",
+    ),
     (Degraded, 45_232, "timers=Default"),
     (Degraded, 447_384, "timers=Default"),
     (Degraded, 542_896, "timers=Default"),

@@ -102,6 +102,8 @@ fn r6_gap_begins_when_no_gateway_was_known_to_forward() {
     bench.compile();
     bench.publish();
     let _ = bench.gateway.poll_claims(NOW, &[]);
+    bench.gateway.note_underlay_returned();
+    let _ = bench.gateway.poll_claims(NOW + outage / 2, &[]);
 
     bench.set_lease(10, 2 * outage);
     bench.compile();

@@ -176,26 +176,36 @@ fn claim_of_a_silent_sibling_expires_without_any_event() {
 }
 
 #[test]
-fn r6_gap_after_a_dead_sibling_begins_with_its_last_claim() {
-    let (mut pair, long) = (Pair::new(), Duration::from_secs(60));
-    for (bench, raw) in pair.benches.iter_mut().zip([10, 20]) {
-        bench.end_listening();
-        bench.set_lease(raw, long);
-        bench.compile();
-        bench.publish();
-    }
-    pair.run([Reached; 2], STEP * 100);
-    let Pair { now: death, benches: [mut bench, _], .. } = pair;
-    let expiry = death + Timing::default().claim_hold();
-    let _ = bench.gateway.poll_claims(expiry, &[]);
+fn r6_gap_begins_with_the_last_claim_of_a_sibling_that_dies_or_returns_without_the_vlan() {
+    let (hold, long) = (Timing::default().claim_hold(), Duration::from_secs(60));
+    for returns in [false, true] {
+        let mut pair = Pair::new();
+        for (bench, raw) in pair.benches.iter_mut().zip([10, 20]) {
+            bench.end_listening();
+            bench.set_lease(raw, long);
+            bench.compile();
+            bench.publish();
+        }
+        pair.run([Reached; 2], STEP * 100);
+        let Pair { now: cut, benches: [mut bench, mut sibling], .. } = pair;
+        if returns {
+            let later = cut + hold * 3 / 4;
+            let mut claim = sibling.gateway.poll_claims(later, &[]).remove(0).claim;
+            (claim.entitled, claim.adopted) = Default::default();
+            let received = (Source::Management, Received { claim, is_authentic: true });
+            let _ = bench.gateway.poll_claims(later, &[received]);
+        }
+        let _ = bench.gateway.poll_claims(cut + hold, &[]);
 
-    bench.commit(assignment(2, [10, 20].map(|raw| (raw, DfPair::alone(HERE)))), None);
-    assert_eq!(bench.compile(), [10, 20]);
-    bench.publish();
-    bench.run();
-    bench.announce(expiry);
-    let gaps = bench.gateway.take_gaps(expiry + long / 2);
-    assert_eq!(gaps.iter().find(|gap| gap.vids.contains(vid(20))).unwrap().began, death);
+        bench.commit(assignment(2, [10, 20].map(|raw| (raw, DfPair::alone(HERE)))), None);
+        assert_eq!(bench.compile(), [10, 20]);
+        bench.publish();
+        bench.run();
+        bench.announce(cut + hold);
+        let gaps = bench.gateway.take_gaps(cut + hold + long / 2);
+        let began = gaps.iter().find(|gap| gap.vids.contains(vid(20))).unwrap().began;
+        assert!((cut.saturating_sub(hold / 4)..=cut).contains(&began), "{returns}: {began:?}");
+    }
 }
 
 #[test]
