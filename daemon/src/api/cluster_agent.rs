@@ -49,6 +49,13 @@ const RETRY_TICKS: u32 = 10;
 /// [`SILENCE`].
 const HEARTBEAT_SILENCE: Duration = Duration::from_secs(2);
 
+/// Why the host reports to the cluster.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Occasion {
+    Change,
+    Tick,
+}
+
 /// The task that installs committed revisions and reports this host's state to the cluster.
 #[derive(Debug)]
 pub struct Agent {
@@ -70,6 +77,8 @@ pub struct Agent {
     pub probe_key_id: Option<[u8; 32]>,
     /// Time at which each other member was first seen, used as its report age until it reports.
     pub members: BTreeMap<Name, Duration>,
+    /// Number of forwarded VLAN links at the last count.
+    pub link_count: u32,
     /// Consecutive ticks for which this host has been drained and has forwarded nothing.
     pub idle_ticks: u32,
     /// Whether this host's MLAG links are held out of use for a drain.
@@ -167,18 +176,18 @@ impl Agent {
                     }
                     let newest = Arc::clone(&state.borrow_and_update());
                     is_started = self.follow(&newest).await;
-                    self.report(&programmed);
+                    self.report(&programmed, Occasion::Change);
                 }
                 changed = programmed.changed() => {
                     if changed.is_err() {
                         return;
                     }
                     programmed.mark_unchanged();
-                    self.report(&programmed);
+                    self.report(&programmed, Occasion::Change);
                 }
                 _ = ticker.tick() => {
                     self.tick();
-                    self.report(&programmed);
+                    self.report(&programmed, Occasion::Tick);
                     if self.is_retry_due() {
                         let newest = Arc::clone(&state.borrow());
                         is_started = self.follow(&newest).await;
@@ -290,20 +299,21 @@ impl Agent {
     }
 
     /// Reports this host's programmed revision and forwarding state to the cluster.
-    fn report(&self, programmed: &watch::Receiver<Revision>) {
+    fn report(&mut self, programmed: &watch::Receiver<Revision>, occasion: Occasion) {
         let observed = self.shared.observed.lock();
         let (refused, takeovers) = (observed.refused.clone(), observed.convergence.takeovers());
         let (findings, runs_all_vlans) = (Some(observed.findings.clone()), observed.runs_all_vlans);
         drop(observed);
         // Read the index first, so that it is no newer than the state examined below.
         let applied = self.cluster.status().applied_index;
+        let is_drained = self.is_drained(&self.cluster.state());
+        // A count reads every VLAN, so a change repeats it only if a drain may depend on it.
+        if occasion == Occasion::Tick || is_drained || self.link_count == 0 {
+            self.link_count = forwarding::link_count(&self.shared, &self.leases);
+        }
         // Count open MLAG links too: a switch may send to a drained host until its links are out of use.
-        let open_links = if self.is_drained(&self.cluster.state()) {
-            open_mlag_link_count(&self.shared)
-        } else {
-            0
-        };
-        let forwarded = forwarding::link_count(&self.shared, &self.leases).max(open_links);
+        let open_links = if is_drained { open_mlag_link_count(&self.shared) } else { 0 };
+        let forwarded = self.link_count.max(open_links);
         let has_controller_problem = self
             .shared
             .fabric

@@ -178,6 +178,7 @@ fn follow(
         unleased_since: None,
         members: BTreeMap::new(),
         probe_key_id: None,
+        link_count: 0,
         idle_ticks: 0,
         is_held: false,
     };
