@@ -13,7 +13,7 @@ use crate::gateway::Gap;
 /// How far apart the overlay's and the trunk's copy of a frame may arrive.
 const COPY_SKEW: Duration = Duration::from_millis(100);
 /// How long before the gap a move may have gone unreported, because the forwarder had yet to notice its fault.
-const UNREPORTED: Duration = Duration::from_millis(250);
+pub(crate) const UNREPORTED: Duration = Duration::from_millis(250);
 
 /// What the new forwarder does about a MAC before its first announcements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -62,6 +62,8 @@ pub(super) struct Announcements {
     last_round: RoundId,
     /// When the last first round after a move had been sent.
     pub(super) sent_at: Duration,
+    /// When this host's underlay last returned.
+    pub(super) underlay_returned_at: Duration,
     watch: Option<Watch>,
 }
 
@@ -138,6 +140,7 @@ impl Gateway {
 
     /// Begins a series for all VIDs, because the earlier announcements to gateways and VTEPs may have been lost.
     pub(super) fn note_underlay_returned(&mut self) {
+        self.announcements.underlay_returned_at = self.now;
         self.note_closed(&self.open_vids(|_| true));
         self.note_moved_elsewhere(&self.announcements.contested.clone());
     }

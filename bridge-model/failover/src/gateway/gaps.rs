@@ -6,6 +6,7 @@ use bridge_model::topology::VlanSet;
 use bridge_model::types::Name;
 
 use super::Gateway;
+use crate::standby_trunk::UNREPORTED;
 use crate::vids::{self, Vids};
 
 /// VIDs that this host forwards, and a time before that in which nobody did.
@@ -69,7 +70,13 @@ impl Gateway {
             Some(Gap { gateway: gateway.clone(), vids, began, is_of_trunk })
         }));
         gaps.sort_by_key(|gap| gap.began);
-        gaps.extend(Gap::each(open, now.saturating_sub(self.claims.timing().claim_hold())));
+        let hold = self.claims.timing().claim_hold();
+        gaps.extend(Gap::each(open, now.saturating_sub(hold)));
+        // Without its underlay this host got no copy of what a forwarder flooded, until that one had surely stopped.
+        let returned = self.announcements.underlay_returned_at;
+        for gap in gaps.iter_mut().filter(|gap| gap.began < returned + UNREPORTED) {
+            gap.began = returned.min(gap.began + hold / 2) + UNREPORTED;
+        }
         gaps
     }
 }

@@ -94,15 +94,18 @@ fn r6_gap_of_a_vlan_that_a_siblings_port_lacks_begins_before_its_detection() {
     assert_eq!((gap.began, gap.is_of_trunk), (NOW / 2, true));
 }
 
-#[test]
-fn r6_gap_begins_when_no_gateway_was_known_to_forward() {
+/// Returns when the gap began that a host finds after an outage from `NOW` on.
+fn start_of_gap(has_lost_underlay: bool) -> Duration {
     let (mut bench, outage) = (Bench::new(), Duration::from_secs(10));
     bench.end_listening();
     bench.commit(paired(7), None);
     bench.compile();
     bench.publish();
     let _ = bench.gateway.poll_claims(NOW, &[]);
-    bench.gateway.note_underlay_returned();
+    let _ = bench.gateway.poll_claims(NOW + outage / 4, &[]);
+    if has_lost_underlay {
+        bench.gateway.note_underlay_returned();
+    }
     let _ = bench.gateway.poll_claims(NOW + outage / 2, &[]);
 
     bench.set_lease(10, 2 * outage);
@@ -112,5 +115,16 @@ fn r6_gap_begins_when_no_gateway_was_known_to_forward() {
     bench.announce(NOW + outage);
     let gap = bench.gateway.take_gaps(NOW + outage).remove(0);
     assert!(gap.vids.contains(vid(10)));
-    assert_eq!(gap.began, NOW);
+    gap.began
+}
+
+#[test]
+fn r6_gap_begins_when_no_gateway_was_known_to_forward() {
+    assert_eq!(start_of_gap(false), NOW);
+}
+
+#[test]
+fn r6_gap_without_the_underlay_leaves_out_what_the_forwarder_may_have_flooded() {
+    let margin = Timing::default().claim_hold() / 2 + crate::standby_trunk::UNREPORTED;
+    assert_eq!(start_of_gap(true), NOW + margin);
 }
