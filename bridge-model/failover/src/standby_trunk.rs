@@ -12,8 +12,6 @@ use crate::gateway::Gap;
 
 /// How far apart the overlay's and the trunk's copy of a frame may arrive.
 const COPY_SKEW: Duration = Duration::from_millis(100);
-/// How long before the gap a move may have gone unreported, because the forwarder had yet to notice its fault.
-pub(crate) const UNREPORTED: Duration = Duration::from_millis(250);
 
 /// What the new forwarder does about a MAC before its first announcements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,7 +34,7 @@ pub struct StandbySighting {
 impl StandbySighting {
     /// Whether the old forwarder may not have seen the frame, if the VLAN has not been forwarded for `gap`.
     pub fn is_unreported(self, gap: Duration) -> bool {
-        self.on_trunk <= gap + UNREPORTED
+        self.on_trunk <= gap + Gap::UNREPORTED
             && self.in_bridge.is_none_or(|ago| ago > self.on_trunk + COPY_SKEW)
     }
 

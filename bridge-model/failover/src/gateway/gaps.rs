@@ -6,7 +6,6 @@ use bridge_model::topology::VlanSet;
 use bridge_model::types::Name;
 
 use super::Gateway;
-use crate::standby_trunk::UNREPORTED;
 use crate::vids::{self, Vids};
 
 /// VIDs that this host forwards, and a time before that in which nobody did.
@@ -21,6 +20,9 @@ pub struct Gap {
 }
 
 impl Gap {
+    /// How long before the gap a move may have gone unreported, because the forwarder had yet to notice its fault.
+    pub(crate) const UNREPORTED: Duration = Duration::from_millis(250);
+
     fn each(vids: Vids, began: Duration) -> impl Iterator<Item = Self> {
         vids.into_iter().map(move |(gateway, vids)| Self {
             gateway,
@@ -74,8 +76,8 @@ impl Gateway {
         gaps.extend(Gap::each(open, now.saturating_sub(hold)));
         // Without its underlay this host got no copy of what a forwarder flooded, until that one had surely stopped.
         let returned = self.announcements.underlay_returned_at;
-        for gap in gaps.iter_mut().filter(|gap| gap.began < returned + UNREPORTED) {
-            gap.began = returned.min(gap.began + hold / 2) + UNREPORTED;
+        for gap in gaps.iter_mut().filter(|gap| gap.began < returned + Gap::UNREPORTED) {
+            gap.began = returned.min(gap.began + hold / 2) + Gap::UNREPORTED;
         }
         gaps
     }

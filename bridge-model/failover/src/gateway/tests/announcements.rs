@@ -125,6 +125,6 @@ fn r6_gap_begins_when_no_gateway_was_known_to_forward() {
 
 #[test]
 fn r6_gap_without_the_underlay_leaves_out_what_the_forwarder_may_have_flooded() {
-    let margin = Timing::default().claim_hold() / 2 + crate::standby_trunk::UNREPORTED;
+    let margin = Timing::default().claim_hold() / 2 + Gap::UNREPORTED;
     assert_eq!(start_of_gap(true), NOW + margin);
 }
