@@ -74,7 +74,7 @@ impl Gateway {
         gaps.sort_by_key(|gap| gap.began);
         let hold = self.claims.timing().claim_hold();
         gaps.extend(Gap::each(open, now.saturating_sub(hold)));
-        // Without its underlay this host got no copy of what a forwarder flooded, until that one had surely stopped.
+        // Without an underlay no overlay copy arrives, so frames count only once the old forwarder has surely stopped.
         let returned = self.announcements.underlay_returned_at;
         for gap in gaps.iter_mut().filter(|gap| gap.began < returned + Gap::UNREPORTED) {
             gap.began = returned.min(gap.began + hold / 2) + Gap::UNREPORTED;

@@ -20,7 +20,7 @@ const LOCATIONS: [usize; 3] = [SERVERS[0], SERVERS[1], COMPUTE];
 /// In milliseconds, on the default timers.
 const LONGEST_HOLD_DOWN: u64 = 64_000;
 
-/// What frames between the end hosts of a VLAN have shown.
+/// The result of trying every path between the end hosts of a VLAN.
 pub(super) struct Paths {
     /// A frame that was lost although it had a path.
     pub(super) lost: Option<String>,

@@ -19,7 +19,7 @@ impl Plan {
         events.filter(|at| *at <= now).fold(self.ready(), u64::max)
     }
 
-    /// What a second fault before `now` adds to a limit.
+    /// The time that a second fault before `now` adds to a limit.
     fn time_for_second_event(&self, now: u64) -> u64 {
         let is_second = |at: u64| at > self.faults[0].begin && at <= now;
         let has_second = self.faults.iter().any(|one| is_second(one.begin));
