@@ -1,6 +1,7 @@
 //! Names of objects.
 
 use std::borrow::Borrow;
+use std::cmp::Ordering;
 use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
@@ -14,8 +15,23 @@ use crate::text::Quoted;
 ///
 /// Users see names everywhere; numeric IDs stay internal. Names of up to 24 characters are stored inline, so look-ups
 /// in a site's maps follow no pointer per comparison.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Name(CompactString);
+
+// Every look-up compares names, and `CompactString`'s own comparison cannot be inlined.
+impl Ord for Name {
+    #[inline]
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.0.as_bytes().cmp(other.0.as_bytes())
+    }
+}
+
+impl PartialOrd for Name {
+    #[inline]
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
 
 /// The text cannot name an object.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
