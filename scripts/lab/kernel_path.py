@@ -33,8 +33,8 @@ def _make_vtep(namespace: str, local: str, remote: str, prefix: int) -> None:
 class KernelPath:
     """The namespaces `server` and `vtep` have the addresses SERVER and GUEST, and reach each other."""
 
-    def __init__(self, lab: Lab, *, with_sluice: bool, ip_version: int = 4) -> None:
-        name = "sluice" if with_sluice else "linux"
+    def __init__(self, lab: Lab, *, with_sluice: bool, ip_version: int = 4, name: str = "") -> None:
+        name = name or ("sluice" if with_sluice else "linux")
         self.server: str = lab.namespace(f"{name}-server")
         self.vtep: str = lab.namespace(f"{name}-vtep")
         self.gateway: Gateway | None = None
@@ -47,7 +47,7 @@ class KernelPath:
         _ip(self.vtep, f"address add {GUEST}/24 dev br0")
         _ip(self.server, f"address add {SERVER}/24 dev eth0")
         if with_sluice:
-            self.gateway = _start_sluice(lab, middle, ip_version)
+            self.gateway = _start_sluice(lab, middle, name, ip_version)
         else:
             _make_vtep(middle, ours, theirs, prefix)
             _ip(middle, "link set eth1 master br0")
@@ -56,9 +56,9 @@ class KernelPath:
             raise LabError(f"no ping crosses the {name} gateway:\n{self.gateway.log() if self.gateway else ''}")
 
 
-def _start_sluice(lab: Lab, namespace: str, ip_version: int) -> Gateway:
+def _start_sluice(lab: Lab, namespace: str, name: str, ip_version: int) -> Gateway:
     ours, theirs, prefix = _UNDERLAY[ip_version]
-    gateway = Gateway(lab, namespace, {"eth1": {"kind": "af_packet"}, "up0": {"kind": "af_packet", "mtu": _UNDERLAY_MTU}})
+    gateway = Gateway(lab, namespace, {"eth1": {"kind": "af_packet"}, "up0": {"kind": "af_packet", "mtu": _UNDERLAY_MTU}}, name)
     gateway.start(json.dumps({
         "hosts": [{"name": gateway.name, "vtep": ours, "underlay": [{"interface": "up0", "addresses": [f"{ours}/{prefix}"]}]}],
         "bridges": [{"name": "web", "vni": _VNI}],
