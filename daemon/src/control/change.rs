@@ -132,6 +132,10 @@ impl Control {
         let (now, interfaces) = (self.shared.now(), self.shared.interfaces.all());
         self.compiler.commit(numbering, compilation);
         self.take_lost_links();
+        // A monitor must get a mirror's copies as they were on the wire.
+        for (id, interface) in interfaces.iter() {
+            interface.set_exact(compiled.tables.mirrors.iter().any(|mirror| mirror.to == id));
+        }
         let mut learning = self.shared.learning.lock();
         self.compiler.release(&mut learning.released);
         let host = Host { topology: &topology, view: &self.view };

@@ -193,6 +193,13 @@ impl Interface {
         Ok(true)
     }
 
+    /// See [`Device::set_exact`].
+    pub fn set_exact(&self, is_exact: bool) {
+        if let Some(device) = self.device() {
+            device.set_exact(is_exact);
+        }
+    }
+
     /// The MTU in force, which for a tap may be that of its underlay link.
     pub fn current_mtu(&self) -> u16 {
         self.current_mtu.load(Ordering::Relaxed)

@@ -392,9 +392,14 @@ impl TxQueue {
         &mut self,
         burst: &mut ArrayVec<F, N>,
     ) -> usize {
-        match &mut self.0 {
-            Transmit::Ethdev(RawQueue { express: Some(express), .. }) => express.transmit(burst),
-            _ => self.transmit(burst),
+        let express = match &mut self.0 {
+            Transmit::Ethdev(queue) => queue.express.as_deref_mut(),
+            Transmit::Packet(sender) => sender.express.as_mut(),
+            _ => None,
+        };
+        match express {
+            Some(express) => express.transmit(burst),
+            None => self.transmit(burst),
         }
     }
 

@@ -155,6 +155,13 @@ impl Device {
         }
     }
 
+    /// Sets whether a started device must send each frame as it is, and so merges none. Only packet sockets merge.
+    pub fn set_exact(&self, is_exact: bool) {
+        if let Kind::Packet(device) = &self.0 {
+            device.set_exact(is_exact);
+        }
+    }
+
     /// Enables or disables promiscuous mode. Has no effect on software links, which have no address filter.
     pub fn set_promiscuous(&self, promiscuous: bool) -> Result<(), DeviceError> {
         match &self.0 {

@@ -11,6 +11,8 @@ use libc::{
 use wire::ip::{ETHER_TYPE_IPV4, ETHER_TYPE_IPV6, PROTOCOL_ICMPV6, PROTOCOL_UDP};
 
 const ETHER_TYPE_ARP: u16 = 0x0806;
+/// Version 1, and 24 bytes: a packet without authentication (RFC 5880 section 4.1).
+const BFD_VERSION_AND_LENGTH: u32 = 1 << 29 | 24;
 /// The types of neighbour solicitations and advertisements (RFC 4861).
 const NEIGHBOUR_DISCOVERY: [u8; 2] = [135, 136];
 
@@ -45,7 +47,14 @@ fn field(size: u32, at: u32, value: impl Into<u32>) -> Test {
 fn control_frames() -> Test {
     use Test::{All, Any, Field, Length};
     let ether_type = |value: u16| field(BPF_H, 12, value);
-    let is_bfd = |at| Any(BFD_PORTS.map(|port| field(BPF_H, at, port)).into());
+    // End hosts may use these ports for data, so the version and length of a BFD packet must follow the UDP header.
+    let is_bfd = |udp: u32| {
+        All(vec![
+            Length(udp + 12),
+            Any(BFD_PORTS.map(|port| field(BPF_H, udp + 2, port)).into()),
+            Field { size: BPF_W, at: udp + 8, mask: 0xe000_00ff, value: BFD_VERSION_AND_LENGTH },
+        ])
+    };
     let destination = |[first, second, rest @ ..]: [u8; 6]| {
         let start = u16::from_be_bytes([first, second]);
         All(vec![field(BPF_W, 2, u32::from_be_bytes(rest)), field(BPF_H, 0, start)])
@@ -57,8 +66,7 @@ fn control_frames() -> Test {
     ]);
     let bfd_over_ipv4 = vec![
         ether_type(ETHER_TYPE_IPV4),
-        Length(38),
-        is_bfd(36),
+        is_bfd(34),
         field(BPF_B, 23, PROTOCOL_UDP),
         field(BPF_B, 14, 0x45_u8),
         Field { size: BPF_H, at: 20, mask: 0x3fff, value: 0 },
@@ -69,7 +77,7 @@ fn control_frames() -> Test {
         is_unicast_or_untagged.clone(),
     ];
     let over_ipv6 =
-        Any(vec![All(vec![field(BPF_B, 20, PROTOCOL_UDP), is_bfd(56)]), All(neighbour_discovery)]);
+        Any(vec![All(vec![field(BPF_B, 20, PROTOCOL_UDP), is_bfd(54)]), All(neighbour_discovery)]);
     Any(vec![
         ether_type(SLOW_PROTOCOLS),
         Any(BPDU_DESTINATIONS.map(destination).into()),

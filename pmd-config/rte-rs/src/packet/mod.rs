@@ -24,6 +24,7 @@ use crate::kernel::{KernelInterface, LinkState};
 use crate::mempool::{FRAME_OVERHEAD, Mempool};
 use crate::queue::{RxQueue, TxQueue};
 use crate::stats::{ExtendedStatistic, Statistics};
+use control_filter::Class;
 use intake::Intake;
 use socket::Socket;
 use std::sync::Arc;
@@ -58,12 +59,14 @@ pub(crate) struct PacketDevice {
 /// State that a started device shares with its queues.
 #[derive(Debug)]
 struct Open {
-    /// Sends, and receives data, unless the device uses XDP.
+    /// Sends and receives data, unless the device uses XDP.
     socket: Arc<Socket>,
     intake: Option<Arc<Intake>>,
     xdp: Option<Xdp>,
     max_frame_len: u32,
     is_promiscuous: AtomicBool,
+    /// Whether merging is off.
+    is_exact: AtomicBool,
     counters: Counters,
 }
 
@@ -135,6 +138,7 @@ impl PacketDevice {
             xdp,
             max_frame_len,
             is_promiscuous: AtomicBool::new(false),
+            is_exact: AtomicBool::new(false),
             counters: Counters::default(),
         });
         self.set_membership(&open, config.promiscuous)?;
@@ -144,11 +148,15 @@ impl PacketDevice {
         if let Some(xdp) = &open.xdp {
             return Ok(xdp.queues(config.queues, &open, pool));
         }
-        let receiver = intake.map(|intake| Receiver::new(intake, Arc::clone(&open), pool.clone()));
-        let sender = Sender::new(open, self.kernel.mac().unwrap_or_default());
+        let mac = self.kernel.mac().unwrap_or_default();
+        let sender = |socket| Sender::new(Arc::clone(&open), Arc::clone(socket), mac);
+        let mut data = sender(&open.socket);
+        let control = intake.as_ref().map(|intake| &intake.inlet(Class::Control).socket);
+        data.express = control.map(sender).map(TxQueue::from_socket);
+        let receiver = intake.map(|intake| Receiver::new(intake, open, pool.clone()));
         Ok(Queues {
             receive: receiver.into_iter().map(RxQueue::from_socket).collect(),
-            transmit: vec![TxQueue::from_socket(sender)],
+            transmit: vec![TxQueue::from_socket(data)],
         })
     }
 
@@ -253,6 +261,12 @@ impl PacketDevice {
 
     pub(crate) fn set_promiscuous(&self, promiscuous: bool) -> Result<(), DeviceError> {
         self.open.as_ref().map_or(Ok(()), |open| self.set_membership(open, promiscuous))
+    }
+
+    pub(crate) fn set_exact(&self, is_exact: bool) {
+        if let Some(open) = &self.open {
+            open.is_exact.store(is_exact, Relaxed);
+        }
     }
 
     fn set_membership(&self, open: &Open, promiscuous: bool) -> Result<(), DeviceError> {

@@ -5,23 +5,25 @@
 //! super-frame that the device cannot segment. Its frames then leave one by one.
 //!
 //! Frames that wait at a slow port behind a veth stay charged to the socket. That port's queue counts packets, so
-//! super-frames would fill the socket and stop all its traffic. Nothing is merged while the socket has a backlog.
+//! super-frames would fill the socket and stop all its traffic. Nothing is merged while the socket has a backlog, and
+//! control frames leave by a socket of their own.
 
-use super::socket::Outgoing;
+use super::socket::{Outgoing, Socket};
 use super::{Open, add};
 use crate::mbuf::Mbuf;
 use crate::offload::{Leader, Merged, VIRTIO_HEADER_LEN};
-use crate::queue::BURST;
+use crate::queue::{BURST, TxQueue};
 use arrayvec::ArrayVec;
 use dpdk_sys::rte_mbuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// The oldest kernel that is given super-frames. Some before it pass a tagged one to the driver with wrong offsets.
 const MERGING_KERNEL: [u32; 2] = [6, 1];
 /// The most frames for which a refusal stops merging. The kernel counts each refusal as a drop of the interface.
 const LONGEST_PAUSE: usize = 1 << 20;
-/// The socket has a backlog from this fraction of its buffer on. The rest holds a full queue of single frames.
-const BACKLOG_DIVISOR: libc::c_int = 8;
+/// The socket has a backlog from this many bytes on, or from an eighth of a small buffer. The rest holds single frames.
+const BACKLOG: libc::c_int = 512 << 10;
 
 /// One message to the kernel: a super-frame, or `None` for a single frame.
 #[derive(Debug)]
@@ -40,6 +42,9 @@ type Plan = ArrayVec<Message, BURST>;
 #[derive(Debug)]
 pub(crate) struct Sender {
     open: Arc<Open>,
+    socket: Arc<Socket>,
+    /// The queue for control frames.
+    pub(crate) express: Option<TxQueue>,
     /// The interface's MAC, which is the source of the host's tunnel packets. `None` if nothing is merged.
     own: Option<[u8; 6]>,
     pauses: [Pause; Leader::SHAPES],
@@ -71,12 +76,19 @@ impl Pause {
 }
 
 impl Sender {
-    pub(super) fn new(open: Arc<Open>, mac: [u8; 6]) -> Self {
+    pub(super) fn new(open: Arc<Open>, socket: Arc<Socket>, mac: [u8; 6]) -> Self {
         let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
         let numbers = release.split(['.', '-']).map_while(|part| part.trim().parse::<u32>().ok());
         let own = numbers.ge(MERGING_KERNEL).then_some(mac);
-        let max_backlog = open.socket.send_buffer() / BACKLOG_DIVISOR;
-        Self { open, own, pauses: [Pause::default(); Leader::SHAPES], max_backlog }
+        let max_backlog = BACKLOG.min(socket.send_buffer() / 8);
+        Self {
+            open,
+            socket,
+            express: None,
+            own,
+            pauses: [Pause::default(); Leader::SHAPES],
+            max_backlog,
+        }
     }
 
     /// See [`TxQueue::max_frame_len`](crate::TxQueue::max_frame_len).
@@ -105,12 +117,12 @@ impl Sender {
     fn send(&mut self, frames: &[Mbuf]) -> usize {
         let (mut rest, mut plan, mut may_be_stale) = (frames, Plan::new(), true);
         self.plan(rest, &mut plan);
-        if plan.len() < rest.len() && self.open.socket.send_backlog() > self.max_backlog {
+        if plan.len() < rest.len() && self.socket.send_backlog() > self.max_backlog {
             plan = rest.iter().map(|_| Message(None)).collect();
         }
         let mut messages = plan.as_slice();
         while let Some(Message(first)) = messages.first() {
-            let outcome = self.open.socket.send(outgoing(messages, rest));
+            let outcome = self.socket.send(outgoing(messages, rest));
             let (done, is_sent) = match (outcome.map_err(crate::Errno::get), first) {
                 (Ok(0) | Err(libc::EAGAIN), _) => break,
                 (Ok(sent), _) => (sent, true),
@@ -158,7 +170,9 @@ impl Sender {
     fn merge(&mut self, first: &[u8], following: &[Mbuf]) -> Option<Merged> {
         let leader = Leader::of(first, self.own?)?;
         // The kernel checks only single frames against the MTU.
-        if self.pauses[leader.shape()].skips_frame() || first.len() > self.max_frame_len() as usize
+        if self.open.is_exact.load(Relaxed)
+            || self.pauses[leader.shape()].skips_frame()
+            || first.len() > self.max_frame_len() as usize
         {
             return None;
         }

@@ -8,8 +8,10 @@ use std::mem::MaybeUninit;
 use std::ops::Range;
 use std::os::fd::{AsFd as _, AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
 
-/// Socket buffer size in bytes for each direction. The kernel doubles it for its own bookkeeping.
-const BUFFER: c_int = 2 << 20;
+/// Socket buffer size in bytes. The kernel doubles it for its own bookkeeping.
+const RECEIVE_BUFFER: c_int = 2 << 20;
+/// Holds more than the default queue of a slow port, 1000 jumbo frames, so that such a port does not stop the others.
+const SEND_BUFFER: c_int = 16 << 20;
 
 /// A raw socket. Every message on a packet socket is a virtio header and a frame.
 #[derive(Debug)]
@@ -105,11 +107,12 @@ impl Socket {
             socket.set(SOL_PACKET, option, &1)?;
         }
         // In a user namespace the system limit cannot be overridden, so fall back to a size capped at it.
-        for (forced, limited) in
-            [(libc::SO_RCVBUFFORCE, libc::SO_RCVBUF), (libc::SO_SNDBUFFORCE, libc::SO_SNDBUF)]
-        {
-            let forced = socket.set(SOL_SOCKET, forced, &BUFFER);
-            forced.or_else(|_| socket.set(SOL_SOCKET, limited, &BUFFER))?;
+        for (forced, limited, size) in [
+            (libc::SO_RCVBUFFORCE, libc::SO_RCVBUF, RECEIVE_BUFFER),
+            (libc::SO_SNDBUFFORCE, libc::SO_SNDBUF, SEND_BUFFER),
+        ] {
+            let forced = socket.set(SOL_SOCKET, forced, &size);
+            forced.or_else(|_| socket.set(SOL_SOCKET, limited, &size))?;
         }
         Ok(socket)
     }
@@ -177,7 +180,7 @@ impl Socket {
 
     /// The memory that sent frames may hold in the kernel's queues, before every send fails.
     pub(super) fn send_buffer(&self) -> c_int {
-        self.get(SOL_SOCKET, libc::SO_SNDBUF).unwrap_or(BUFFER)
+        self.get(SOL_SOCKET, libc::SO_SNDBUF).unwrap_or(SEND_BUFFER)
     }
 
     /// The part of the [send buffer](Self::send_buffer) that is in use.

@@ -27,7 +27,7 @@ fn tagged(frame: &[u8]) -> Vec<u8> {
     [&frame[..12], &[0x81, 0, 0, 7], &frame[12..]].concat()
 }
 
-/// A datagram over IPv4, and one over IPv6.
+/// A BFD packet to this port over IPv4, and one over IPv6.
 fn udp(port: u16) -> [Vec<u8>; 2] {
     let start = || PacketBuilder::ethernet2([4; 6], UNICAST);
     [false, true].map(|is_v6| {
@@ -36,8 +36,8 @@ fn udp(port: u16) -> [Vec<u8>; 2] {
         } else {
             start().ipv4([10, 0, 0, 1], [10, 0, 0, 2], 255)
         };
-        let mut frame = Vec::new();
-        ip.udp(49152, port).write(&mut frame, &[0; 24]).unwrap();
+        let (mut frame, packet) = (Vec::new(), [&[0x20, 0xc0, 3, 24][..], &[0; 20]].concat());
+        ip.udp(49152, port).write(&mut frame, &packet).unwrap();
         frame
     })
 }
@@ -83,6 +83,9 @@ fn similar_data() -> Vec<Vec<u8>> {
         changed(14, 0x46),
         changed(21, 1),
         changed(23, 6),
+        // Not BFD, but for the port.
+        changed(42, 0),
+        changed(45, 0),
     ];
     frames.extend(udp(3785));
     frames

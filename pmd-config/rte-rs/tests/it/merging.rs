@@ -6,6 +6,7 @@ use crate::kernel_devices::{account_for, send};
 use crate::support::{
     Port, TIMEOUT, World, enter_new_netns, ip, is_linux_at_least, kernel_received,
 };
+use arrayvec::ArrayVec;
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, socket};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
@@ -338,14 +339,41 @@ fn device_without_offloads_gets_single_frames_until_it_has_them() {
 }
 
 #[test]
-fn slow_port_behind_a_veth_does_not_fill_the_socket() {
-    let mut path = Path::new();
+fn exact_device_merges_nothing() {
+    let (mut path, frames) = (Path::new(), train(&[], false, TCP, 40));
+
+    path.sender.device.set_exact(true);
+
+    assert!(path.cross(&frames) == (frames, 40));
+}
+
+/// A path whose last link is slow, and has a queue of this many packets.
+fn slow_path(queue: u32) -> Path {
+    let path = Path::new();
+    ip(&format!("link set v2 txqueuelen {queue}"));
     for command in [
         "qdisc add dev v2 root handle 1: htb default 1",
         "class add dev v2 parent 1: classid 1:1 htb rate 8kbit",
     ] {
         assert!(Command::new("tc").args(command.split(' ')).status().unwrap().success());
     }
+    path
+}
+
+#[test]
+fn control_frames_leave_while_a_slow_port_has_filled_the_data_socket() {
+    let Path { world, mut sender, .. } = slow_path(30_000);
+    let (frame, queue) = (&train(&[], false, TCP, 1)[0], &mut sender.tx);
+    let burst = || ArrayVec::from([world.pool.frame(frame).unwrap()]);
+    let room = (0..30_000).position(|_| queue.transmit(&mut burst()) == 0).unwrap();
+
+    assert_eq!(queue.transmit_ahead(&mut burst()), 1);
+    assert!(room * frame.len() > 1000 * 9000, "1000 jumbo frames would fill it: {room}");
+}
+
+#[test]
+fn slow_port_behind_a_veth_does_not_fill_the_socket() {
+    let mut path = slow_path(1000);
     let frames = train(&[], false, TCP, 40);
 
     for _ in 0..200 {
