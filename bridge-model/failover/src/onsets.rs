@@ -38,13 +38,4 @@ impl Onsets {
         self.follow(now, current);
         lasting
     }
-
-    /// Returns those of `wanted` that are in the state, by the time at which they entered it.
-    pub(crate) fn among(&self, wanted: &Vids) -> impl Iterator<Item = (Duration, Vids)> {
-        self.0.iter().map(|(since, known)| {
-            let mut found = known.clone();
-            vids::keep(&mut found, wanted);
-            (*since, found)
-        })
-    }
 }

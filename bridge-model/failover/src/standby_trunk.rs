@@ -34,8 +34,7 @@ pub struct StandbySighting {
 impl StandbySighting {
     /// Whether the old forwarder may not have seen the frame, if the VLAN has not been forwarded for `gap`.
     pub fn is_unreported(self, gap: Duration) -> bool {
-        self.on_trunk <= gap + Gap::UNREPORTED
-            && self.in_bridge.is_none_or(|ago| ago > self.on_trunk + COPY_SKEW)
+        self.on_trunk <= gap && self.in_bridge.is_none_or(|ago| ago > self.on_trunk + COPY_SKEW)
     }
 
     /// Returns the correction at a takeover after `gap`, for a MAC that this host believes to be on `side`.
@@ -80,7 +79,7 @@ mod tests {
             correction((on_trunk, in_bridge), MacSide::Overlay, false)
                 == Some(Correction::ToSegment)
         };
-        assert!(moves(1250, None) && !moves(1251, None));
+        assert!(moves(1000, None) && !moves(1001, None));
         assert!(moves(500, Some(601)) && !moves(500, Some(600)));
         assert!(!moves(500, Some(10)), "it has moved back");
     }

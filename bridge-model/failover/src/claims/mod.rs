@@ -373,13 +373,12 @@ impl Claims {
         forwarded
     }
 
-    /// Returns the VIDs that siblings forwarded, by the time of their last claims. Claims that had expired by `since` are
-    /// left out.
-    pub(crate) fn last_forwarded(&self, since: Duration) -> BTreeMap<Duration, Vids> {
+    /// Returns the VIDs that siblings forward, by the time of their last claims.
+    pub(crate) fn last_forwarded(&self, now: Duration) -> BTreeMap<Duration, Vids> {
         let mut forwarded: BTreeMap<Duration, Vids> = BTreeMap::new();
         for (name, segment) in &self.segments {
             let runs = segment.layout.siblings.keys().flat_map(|host| segment.runs_of(host));
-            for run in runs.filter(|run| run.is_live(since)) {
+            for run in runs.filter(|run| run.is_live(now)) {
                 let at_that_time = forwarded.entry(run.last_heard).or_default();
                 at_that_time.entry(name.clone()).or_default().add(&run.forwarded());
             }

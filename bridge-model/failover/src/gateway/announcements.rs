@@ -62,20 +62,12 @@ pub(super) struct Announcements {
     last_round: RoundId,
     /// When the last first round after a move had been sent.
     pub(super) sent_at: Duration,
-    /// When this host's underlay last returned.
-    pub(super) underlay_returned_at: Duration,
     watch: Option<Watch>,
 }
 
 impl Announcements {
     pub(super) fn new(host: Host<'_>) -> Self {
         Self { unannounced: contested(host), ..Self::default() }
-    }
-
-    /// The VIDs that another gateway could forward, but for those of `forwarded` that were open at the last look too.
-    pub(super) fn closed(&self, mut forwarded: Vids) -> Vids {
-        vids::keep(&mut forwarded, &self.open);
-        vids::without(&self.contested, &forwarded)
     }
 
     /// Begins a series, which replaces the earlier ones of its scope for these VIDs.
@@ -140,7 +132,6 @@ impl Gateway {
 
     /// Begins a series for all VIDs, because the earlier announcements to gateways and VTEPs may have been lost.
     pub(super) fn note_underlay_returned(&mut self) {
-        self.announcements.underlay_returned_at = self.now;
         self.note_closed(&self.open_vids(|_| true));
         self.note_moved_elsewhere(&self.announcements.contested.clone());
     }
@@ -184,7 +175,7 @@ impl Gateway {
         state.unannounced = vids::without(&state.unannounced, &opened);
         state.watch = Some(Watch { moved_until: Some(now), reported_until: now });
         state.begin(now, Scope::All, moved);
-        self.end_vacancies(&opened);
+        self.note_gaps(&opened);
         self.actions.push(Action::BeginWatch);
         self.send_round(now, |series| series.is_before(1) && series.is_due(now));
     }

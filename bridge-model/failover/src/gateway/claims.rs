@@ -45,9 +45,10 @@ impl Gateway {
         self.now = now;
         let mut outgoing = Vec::new();
         if !received.is_empty() || self.claims.due().is_some_and(|due| due <= now) {
-            self.note_last_claims(now);
             outgoing = self.claims.poll(now, &self.facts(now), received);
-            self.follow_vacancies(now);
+            for (heard_at, claimed) in self.claims.last_forwarded(now) {
+                self.last_claims.record(heard_at, &claimed);
+            }
             if self.bases().any(|basis| basis == Basis::Claim) {
                 self.set_deadlines(now);
             }

@@ -95,9 +95,11 @@ pub struct Isolation {
 
 #[derive(Debug)]
 pub(super) struct Uplink {
-    started: Duration,
+    pub(super) started: Duration,
     has_reached_peer: bool,
     lost_since: Option<Duration>,
+    /// Since when the underlay has worked, and peers have had reason to send to this host.
+    pub(super) overlay_since: Option<Duration>,
     pub(super) reach: Reach,
     /// When `reach` was last reported.
     checked: Duration,
@@ -133,6 +135,7 @@ impl Uplink {
             started,
             has_reached_peer: false,
             lost_since: None,
+            overlay_since: Some(started),
             reach: Reach::Unknown,
             checked: started,
             silent_for: Duration::ZERO,
@@ -199,9 +202,11 @@ impl Gateway {
         ];
         let yielded = causes.into_iter().find_map(|(holds, cause)| holds.then_some(cause));
         let step_back = if is_isolated { Some(StepBack::Underlay) } else { yielded };
-        let is_answered = is_answered && controller == Link::Up;
         let uplink = &mut self.uplink;
         uplink.lost_since = lost_since;
+        uplink.overlay_since =
+            (uplink.works() && is_answered).then(|| uplink.overlay_since.unwrap_or(now));
+        let is_answered = is_answered && controller == Link::Up;
         let hold = if is_isolated && is_certain || yielded.is_some() {
             Some(LagHold::Isolated)
         } else {

@@ -1,5 +1,6 @@
 //! Tells for how long nobody forwarded a VID before this host did, for [`crate::standby_trunk`].
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bridge_model::topology::VlanSet;
@@ -8,7 +9,10 @@ use bridge_model::types::Name;
 use super::Gateway;
 use crate::vids::{self, Vids};
 
-/// VIDs that this host forwards, and a time before that in which nobody did.
+/// How long before the gap a move may have gone unreported, because the forwarder had yet to notice its fault.
+pub(super) const UNREPORTED: Duration = Duration::from_millis(250);
+
+/// VIDs that this host forwards, and a time before that in which no gateway reported their moves.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Gap {
     /// The gateway bridge of the VIDs.
@@ -19,48 +23,37 @@ pub struct Gap {
     pub is_of_trunk: bool,
 }
 
-impl Gap {
-    /// How long before the gap a move may have gone unreported, because the forwarder had yet to notice its fault.
-    pub(crate) const UNREPORTED: Duration = Duration::from_millis(250);
+/// When a sibling last claimed to forward each VID.
+#[derive(Debug, Default)]
+pub(super) struct LastClaims(BTreeMap<Duration, Vids>);
 
-    fn each(vids: Vids, began: Duration) -> impl Iterator<Item = Self> {
-        vids.into_iter().map(move |(gateway, vids)| Self {
-            gateway,
-            vids,
-            began,
-            is_of_trunk: false,
-        })
+impl LastClaims {
+    pub(super) fn record(&mut self, heard_at: Duration, claimed: &Vids) {
+        vids::add(self.0.entry(heard_at).or_default(), claimed);
+        let mut newer = Vids::new();
+        for vids in self.0.values_mut().rev() {
+            *vids = vids::without(vids, &newer);
+            vids::add(&mut newer, vids);
+        }
+        self.0.retain(|_, vids| !vids.is_empty());
     }
 }
 
 impl Gateway {
-    /// Dates the vacancies that the next poll may show. They begin with the forwarder's last claim, which that poll may
-    /// replace or drop.
-    pub(super) fn note_last_claims(&mut self, now: Duration) {
-        let earlier = now.saturating_sub(self.claims.timing().claim_hold());
-        for (heard_at, vids) in self.claims.last_forwarded(earlier).into_iter().rev() {
-            self.vacancies.enter(heard_at, vids);
+    /// Records the gaps of VIDs that have just opened. One that no sibling has claimed counts from this host's start.
+    pub(super) fn note_gaps(&mut self, opened: &Vids) {
+        let mut rest = opened.clone();
+        let claims = self.last_claims.0.iter().rev().map(|(at, vids)| (*at, vids));
+        for (began, claimed) in claims.chain([(self.uplink.started, opened)]) {
+            let mut found = rest.clone();
+            vids::keep(&mut found, claimed);
+            rest = vids::without(&rest, claimed);
+            let gap = |(gateway, vids)| Gap { gateway, vids, began, is_of_trunk: false };
+            self.gaps.extend(found.into_iter().map(gap));
         }
     }
 
-    /// Times the VIDs that no gateway is known to forward. They count from the last look, which a stall makes long ago.
-    pub(super) fn follow_vacancies(&mut self, now: Duration) {
-        let claimed = self.peer_claims().into_values();
-        let vacant = claimed.fold(self.announcements.closed(self.forwarded()), |rest, it| {
-            vids::without(&rest, &it)
-        });
-        self.vacancies.follow(std::mem::replace(&mut self.vacancies_at, now), vacant);
-    }
-
-    /// Records the gaps of those `opened` VIDs that were vacant.
-    pub(super) fn end_vacancies(&mut self, opened: &Vids) {
-        for (began, vids) in self.vacancies.among(opened) {
-            self.gaps.extend(Gap::each(vids, began));
-        }
-    }
-
-    /// Takes the gaps of the takeovers since the last call, and of the VLANs that a sibling's switch port lacks, the
-    /// longest first. A hold time of claims follows as an estimate for all VIDs that this host forwards.
+    /// Takes the gaps of the VIDs that have opened since the last call, and of those that a sibling's switch port lacks.
     /// The first gap of a VID counts.
     pub fn take_gaps(&mut self, now: Duration) -> Vec<Gap> {
         let mut gaps = std::mem::take(&mut self.gaps);
@@ -71,13 +64,13 @@ impl Gateway {
             let is_of_trunk = self.claims.underlay_lost(gateway, host).is_none();
             Some(Gap { gateway: gateway.clone(), vids, began, is_of_trunk })
         }));
-        gaps.sort_by_key(|gap| gap.began);
-        let hold = self.claims.timing().claim_hold();
-        gaps.extend(Gap::each(open, now.saturating_sub(hold)));
+        gaps.sort_by_key(|gap| (!gap.is_of_trunk, gap.began));
         // Without an underlay no overlay copy arrives, so frames count only once the old forwarder has surely stopped.
-        let returned = self.announcements.underlay_returned_at;
-        for gap in gaps.iter_mut().filter(|gap| gap.began < returned + Gap::UNREPORTED) {
-            gap.began = returned.min(gap.began + hold / 2) + Gap::UNREPORTED;
+        let (overlay_since, hold) =
+            (self.uplink.overlay_since.unwrap_or(now), self.claims.timing().claim_hold());
+        for gap in &mut gaps {
+            let trusted = overlay_since.min(gap.began + hold / 2);
+            gap.began = gap.began.saturating_sub(UNREPORTED).max(trusted);
         }
         gaps
     }

@@ -41,7 +41,6 @@ use crate::comparison::Moves;
 use crate::host::{Faults, Host};
 use crate::lease::{Readiness, Succession};
 use crate::member::{Order, Overview, Report};
-use crate::onsets::Onsets;
 use crate::rounds::{Round, RoundId};
 use crate::switchover::Unforwarded;
 use crate::timing::Timing;
@@ -172,9 +171,7 @@ pub struct Gateway {
     overview_at: Duration,
     claims: Claims,
     gaps: Vec<Gap>,
-    vacancies: Onsets,
-    /// When the vacancies were last followed.
-    vacancies_at: Duration,
+    last_claims: gaps::LastClaims,
     trunk_faults: Faults,
     trunk_faults_at: Duration,
     moves: Moves,
@@ -235,8 +232,7 @@ impl Gateway {
             overview_at: now,
             claims: Claims::new(now, run, host),
             gaps: Vec::new(),
-            vacancies: Onsets::default(),
-            vacancies_at: now,
+            last_claims: gaps::LastClaims::default(),
             trunk_faults: Faults::new(),
             trunk_faults_at: now,
             moves: Moves::default(),

@@ -147,6 +147,7 @@ fn forwarding_has_returned(world: &mut World) -> Verdict {
     let lost = numbers
         .iter()
         .map(|number| &world.ledger.0[*number])
+        .filter(|sent| world.misplacement_excuse(sent.frame.vlan, sent.frame.destination).is_none())
         .find(|sent| !has_arrived(world, sent));
     lost.map_or(Ok(()), |sent| Err(format!("unreachable: {}", describe(sent))))
 }

@@ -189,6 +189,14 @@ impl World {
                 "a host without a trunk follows the claim of a gateway's last run for three hold times",
             ),
         ])
+        .or_else(|| self.misplacement_excuse(host.vlan(), host.mac))
+    }
+
+    /// Why the gateways may have a VM in the VLAN until it sends again.
+    pub(crate) fn misplacement_excuse(&self, vlan: usize, mac: u8) -> Excuse {
+        self.silent.mistaken.contains(&(vlan, mac)).then_some(
+            "a broadcast whose copy a silent underlay has lost looks like a move while the forwarder was cut off",
+        )
     }
 
     /// The gateway that `host` takes for the forwarder of a VLAN because of its claims.

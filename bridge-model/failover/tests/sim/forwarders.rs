@@ -27,7 +27,7 @@ pub(crate) struct Forwarders {
     /// For each VLAN, the past periods without a forwarder.
     gaps: [Vec<Range<u64>>; 2],
     /// For each VLAN, when forwarding ended, or when it ends unless a deadline is extended.
-    covered_until: [u64; 2],
+    pub(crate) covered_until: [u64; 2],
     /// For each pair of gateways, the time until which they may be unaware of each other's claims.
     apart_until: [[u64; HOSTS]; HOSTS],
     /// For each host, the others that it could reach at its last orderly stop.

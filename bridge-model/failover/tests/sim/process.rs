@@ -112,6 +112,8 @@ pub(crate) enum Output {
     Relayed(Frame),
     /// The host announces this MAC.
     Announced(u8),
+    /// The host moves this VLAN's MAC to the segment, for a frame that its standby trunk heard at this time.
+    MovedInGap((usize, u8), Duration),
     Vm(Frame),
     Tunnel(usize, Mark, Frame),
     Write(Write),

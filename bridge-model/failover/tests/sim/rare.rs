@@ -32,6 +32,16 @@ pub(crate) const RARE: &[(Class, u64, &str)] = &[
         586,
         "timers=Slow layout=Pair lost=Crash host1=1 kind1=Pause host2=1 kind2=Pause host3=0 kind3=Management",
     ),
+    (
+        Degraded,
+        1498,
+        "timers=Default layout=Pair lost=Crash host1=1 kind1=Stop host2=0 kind2=Dark host3=1 kind3=Trunk",
+    ),
+    (
+        Degraded,
+        2224,
+        "timers=Relaxed layout=Pair lost=ManagementSwitch host1=1 kind1=Dark host2=1 kind2=Crash host3=0 kind3=Management",
+    ),
     (Degraded, 45_232, "timers=Default"),
     (Degraded, 447_384, "timers=Default"),
     (Degraded, 542_896, "timers=Default"),

@@ -4,6 +4,7 @@
 mod checks;
 mod knowledge;
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use self::checks::Judge;
@@ -34,7 +35,7 @@ pub(crate) enum Event {
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct SilentHost {
-    mac: u8,
+    pub(crate) mac: u8,
     location: usize,
     /// When it came there. The other fields are about the time since.
     since: u64,
@@ -42,8 +43,8 @@ pub(crate) struct SilentHost {
     frame: usize,
     /// For each gateway, when it last had the right place, or reason to have it.
     known_at: [Option<u64>; HOSTS],
-    /// No gateway forwarded the VLAN when it came.
-    is_in_gap: bool,
+    /// Since when no gateway had forwarded the VLAN when it came.
+    gap_began: Option<u64>,
     pub(crate) has_seen_opening: bool,
     /// A gateway has announced it without knowing its place.
     pub(crate) is_misannounced: bool,
@@ -62,6 +63,10 @@ pub(crate) struct SilentHosts {
     switch_deaf_until: u64,
     /// When a topology change last flushed the MACs on each gateway's trunks.
     pub(crate) flushed_at: [Option<u64>; HOSTS],
+    /// The VLANs and MACs that a gateway took to have moved, because its silent underlay had lost a frame's copy.
+    pub(crate) mistaken: BTreeSet<(usize, u8)>,
+    /// When each gateway last lacked its underlay, or a BFD session that could be up.
+    lacked_overlay_at: [u64; HOSTS],
     judge: Judge,
 }
 
@@ -171,13 +176,13 @@ impl World {
         }
         self.note(format!("{mac:#x} comes to location {location}"));
         self.silent.hosts.retain(|one| one.mac != mac);
-        let is_in_gap = !self.plan.layout.gateways().any(|host| self.forwards(host, vlan));
+        self.silent.mistaken.remove(&(vlan, mac));
         self.silent.hosts.push(SilentHost {
             mac,
             location,
             since: now,
             frame: self.ledger.0.len(),
-            is_in_gap,
+            gap_began: Some(self.forwarders.covered_until[vlan]).filter(|until| *until <= now),
             ..SilentHost::default()
         });
         // A new guest may know its server already, and then only the forwarder sees it.

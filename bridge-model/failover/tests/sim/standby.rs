@@ -27,6 +27,7 @@ impl DataPlane {
             io.outputs.push(Output::Note(format!("corrects {mac:#x}: {correction:?}")));
             self.workers.macs.remove(&(fid, mac));
             if correction == Correction::ToSegment {
+                io.outputs.push(Output::MovedInGap((vlan, mac), at));
                 self.recent.insert((vlan, mac), MacSide::Vlan(vid));
                 if let Some(port) = self.published.segment_port(vlan) {
                     self.workers.learn_here(io.now, (fid, mac), port);

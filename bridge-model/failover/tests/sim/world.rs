@@ -285,6 +285,7 @@ impl World {
 
     fn surroundings(&mut self, host: usize) -> Surroundings {
         self.note_contacts(host);
+        self.note_overlay(host);
         self.watch_gaps();
         let log = self.replicate(host);
         let members: Vec<usize> =
@@ -397,6 +398,7 @@ impl World {
             Output::Tunnel(to, mark, frame) => self.tunnel(host, to, mark, frame),
             Output::Relayed(frame) => self.ledger.update(frame, |sent| sent.is_relayed = true),
             Output::Announced(mac) => self.note_announcement(host, mac),
+            Output::MovedInGap(mac, heard) => self.note_move_in_gap(host, mac, heard),
             Output::Vm(frame) => self.ledger.arrive(host, frame),
             Output::Write(write) => self.write(host, write),
             Output::Step if host < VOTERS => self.count_step(),

@@ -1,6 +1,9 @@
 //! The series of announcements (redundancy rule 6).
 
+use bridge_model::reach::Reach;
+
 use super::*;
+use crate::gateway::gaps::UNREPORTED;
 use crate::host::HostFault;
 use crate::rounds::Scope;
 
@@ -77,7 +80,7 @@ fn r6_peer_that_returns_gets_four_rounds_however_long_after_the_move() {
 
 #[test]
 fn r6_gap_of_a_vlan_that_a_siblings_port_lacks_begins_before_its_detection() {
-    let (mut bench, detection) = (Bench::new(), NOW / 2);
+    let (mut bench, detection) = (Bench::new(), NOW / 4);
     bench.end_listening();
     bench.commit(paired(7), None);
     bench.set_lease(10, NOW);
@@ -88,43 +91,43 @@ fn r6_gap_of_a_vlan_that_a_siblings_port_lacks_begins_before_its_detection() {
     let key = ("gw".parse().unwrap(), "gw-b".parse().unwrap());
     bench.gateway.trunk_faults.insert(key, fault);
 
-    let gap = bench.gateway.take_gaps(NOW).remove(0);
+    let gap = bench.gateway.take_gaps(NOW + 2 * detection).remove(0);
 
     assert_eq!(gap.vids.iter().collect::<Vec<_>>(), [vid(10)], "the other one is not open here");
-    assert_eq!((gap.began, gap.is_of_trunk), (NOW / 2, true));
+    assert_eq!((gap.began, gap.is_of_trunk), ((NOW + detection).saturating_sub(UNREPORTED), true));
 }
 
-/// Returns when the gap began that a host finds after an outage from `NOW` on.
-fn start_of_gap(has_lost_underlay: bool) -> Duration {
-    let (mut bench, outage) = (Bench::new(), Duration::from_secs(10));
+/// Returns when the gap began that a host finds ten seconds after its start, if no sibling has claimed the VLAN. Peers
+/// answer from `answered` after the start.
+fn start_of_gap(answered: Duration) -> Duration {
+    let (mut bench, end) = (Bench::new(), Duration::from_secs(10));
+    for (at, is_answered) in [(Duration::ZERO, false), (answered, true)] {
+        let (carrier, controller, reach) = (Link::Up, Link::Up, Reach::Unknown);
+        let underlay = Underlay { carrier, peers: &[], is_answered, reach, controller };
+        let _ = bench.gateway.follow_underlay(NOW + at, underlay);
+    }
     bench.end_listening();
     bench.commit(paired(7), None);
     bench.compile();
     bench.publish();
-    let _ = bench.gateway.poll_claims(NOW, &[]);
-    let _ = bench.gateway.poll_claims(NOW + outage / 4, &[]);
-    if has_lost_underlay {
-        bench.gateway.note_underlay_returned();
-    }
-    let _ = bench.gateway.poll_claims(NOW + outage / 2, &[]);
 
-    bench.set_lease(10, 2 * outage);
+    bench.set_lease(10, 2 * end);
     bench.compile();
     bench.publish();
     bench.run();
-    bench.announce(NOW + outage);
-    let gap = bench.gateway.take_gaps(NOW + outage).remove(0);
+    bench.announce(NOW + end);
+    let gap = bench.gateway.take_gaps(NOW + end).remove(0);
     assert!(gap.vids.contains(vid(10)));
     gap.began
 }
 
 #[test]
-fn r6_gap_begins_when_no_gateway_was_known_to_forward() {
-    assert_eq!(start_of_gap(false), NOW);
+fn r6_gap_of_a_vlan_that_no_sibling_has_claimed_begins_when_peers_first_answer() {
+    let soon = Duration::from_millis(20);
+    assert_eq!(start_of_gap(soon), NOW + soon);
 }
 
 #[test]
 fn r6_gap_without_the_underlay_leaves_out_what_the_forwarder_may_have_flooded() {
-    let margin = Timing::default().claim_hold() / 2 + Gap::UNREPORTED;
-    assert_eq!(start_of_gap(true), NOW + margin);
+    assert_eq!(start_of_gap(Duration::from_secs(5)), NOW + Timing::default().claim_hold() / 2);
 }

@@ -5,6 +5,7 @@ use bridge_model::reach::Reach::{self, NotReached, Reached, Unknown};
 
 use super::*;
 use crate::claims::{Received, Source};
+use crate::gateway::gaps::UNREPORTED;
 
 const STEP: Duration = Duration::from_millis(10);
 
@@ -203,7 +204,7 @@ fn r6_gap_begins_with_the_last_claim_of_a_sibling_that_dies_or_returns_without_t
         bench.run();
         bench.announce(cut + hold);
         let gaps = bench.gateway.take_gaps(cut + hold + long / 2);
-        let began = gaps.iter().find(|gap| gap.vids.contains(vid(20))).unwrap().began;
+        let began = gaps.iter().find(|gap| gap.vids.contains(vid(20))).unwrap().began + UNREPORTED;
         assert!((cut.saturating_sub(hold / 4)..=cut).contains(&began), "{returns}: {began:?}");
     }
 }

@@ -1,9 +1,13 @@
 //! Follows what each gateway can know about a silent host, for the excuses.
 
+use std::time::Duration;
+
 use failover::announce::MacSide;
 
 use super::SilentHost;
+use crate::faults::{Fault, Kind};
 use crate::site::{self, VTEPS};
+use crate::support::MS;
 use crate::traffic::FABRIC;
 use crate::world::World;
 
@@ -34,26 +38,47 @@ impl World {
         }
     }
 
+    /// Records the times at which a gateway cannot count on the overlay's copy of a flooded frame.
+    pub(crate) fn note_overlay(&mut self, gateway: usize) {
+        let is_settled = self.hosts[gateway].bfd.iter().all(|(is_up, at)| *is_up || at.is_none());
+        if !is_settled || !self.has_underlay(gateway) {
+            self.silent.lacked_overlay_at[gateway] = self.now;
+        }
+    }
+
+    /// Whether a gateway can tell that no forwarder has flooded the frame of a silent host. That takes the overlay,
+    /// where the copy would have arrived, or else claims that had long been missing.
+    fn is_clearly_in_gap(&self, gateway: usize, host: &SilentHost) -> bool {
+        let Some(began) = host.gap_began else { return false };
+        let hold = u64::try_from(self.plan.timing().claim_hold().as_nanos()).unwrap();
+        let started = self.hosts[gateway].started;
+        let has_stalled = |one: &Fault| {
+            (one.kind, one.host) == (Kind::Pause, gateway)
+                && one.begin < self.now
+                && one.end.is_none_or(|end| end > began)
+        };
+        let with_overlay = self.silent.lacked_overlay_at[gateway].max(started) + 100 * MS;
+        let without_claims = began.max(started) + hold / 2 + self.plan.scaled(500);
+        host.since > with_overlay.min(without_claims) && !self.plan.faults.iter().any(has_stalled)
+    }
+
     /// Records that a gateway begins to forward a VLAN. It has reason to know of the VMs that have moved there in the
     /// gap, if its trunk has heard them.
     pub(crate) fn note_opening(&mut self, gateway: usize, vlan: usize) {
-        let Some(plane) =
-            self.hosts[gateway].process.as_ref().and_then(|it| it.data_plane.as_ref())
-        else {
-            return;
-        };
-        let (clock, physical) = (self.hosts[gateway].clock, self.physical_locations());
-        for host in self.silent.hosts.iter_mut().filter(|host| host.vlan() == vlan) {
+        let Some(plane) = self.data_plane(gateway) else { return };
+        let (clock, mut hosts) = (self.hosts[gateway].clock, self.silent.hosts.clone());
+        for host in hosts.iter_mut().filter(|host| host.vlan() == vlan) {
             let heard_at = plane.workers.on_standby.get(&(vlan, host.mac));
             if !std::mem::replace(&mut host.has_seen_opening, true)
-                && host.is_in_gap
-                && physical.contains(&host.location)
+                && self.is_clearly_in_gap(gateway, host)
+                && self.physical_locations().contains(&host.location)
                 && heard_at.is_some_and(|at| *at >= clock.read(host.since))
                 && plane.side_of(vlan, host.mac) == Some(MacSide::Overlay)
             {
                 host.known_at[gateway] = Some(self.now);
             }
         }
+        self.silent.hosts = hosts;
     }
 
     pub(crate) fn note_announcement(&mut self, gateway: usize, mac: u8) {
@@ -66,6 +91,24 @@ impl World {
             && self.physical_locations().contains(&host.location)
             && side == Some(MacSide::Overlay);
         self.silent.hosts[index].is_misannounced |= has_relapsed || !self.knows(gateway, &host);
+    }
+
+    /// Records that a gateway takes a MAC to have moved, because of a frame that its trunk heard at its time `heard`.
+    pub(crate) fn note_move_in_gap(&mut self, gateway: usize, mac: (usize, u8), heard: Duration) {
+        let at = self.hosts[gateway].clock.when(heard);
+        // A peer sends nothing until its end of the BFD session is up again.
+        let recovery = self.plan.scaled(300);
+        let has_hidden_copy = |one: &Fault| {
+            (one.kind, one.host) == (Kind::Blackhole, gateway)
+                && (one.begin..one.end.unwrap_or(u64::MAX).saturating_add(recovery)).contains(&at)
+        };
+        let is_server = |one: &SilentHost| {
+            one.mac == mac.1 && self.physical_locations().contains(&one.location)
+        };
+        if self.plan.faults.iter().any(has_hidden_copy) && !self.silent.hosts.iter().any(is_server)
+        {
+            self.silent.mistaken.insert(mac);
+        }
     }
 
     /// Whether the frame of a server in a tree has missed the other switch, or has looped.
