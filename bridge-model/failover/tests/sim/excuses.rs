@@ -8,7 +8,7 @@ use crate::forwarders::Move;
 use crate::gaps::Bound;
 use crate::silent_hosts::SilentHost;
 use crate::site::{self, Arbitration, HOSTS, Layout, VOTERS};
-use crate::traffic::{self, Sent};
+use crate::traffic::Sent;
 use crate::world::World;
 
 type Excuse = Option<&'static str>;
@@ -221,7 +221,7 @@ impl World {
             (
                 is_copy
                     && self.plan.layout == Layout::Mlag
-                    && self.is_external(traffic::location(sent.frame.source))
+                    && self.is_external(sent.from)
                     && (sent.is_unmerged || self.forwarders.moves.iter().any(is_near)),
                 "the hosts of an MLAG merge a VTEP's copies only while they agree on a DF that they hear",
             ),

@@ -126,7 +126,11 @@ impl World {
     pub(crate) fn note_contacts(&mut self, host: usize) {
         let round = u64::try_from(self.plan.timing().claim_hold().as_nanos()).unwrap() / 5;
         for other in self.plan.layout.gateways() {
-            if self.is_running(other) && !self.are_in_contact(host, other) {
+            // A stalled original sends no claims, and only those could show a clone that it is one.
+            let is_hidden = self.hosts[host].disk.name == other
+                && host != other
+                && self.has(other, &[Kind::Pause]);
+            if self.is_running(other) && (is_hidden || !self.are_in_contact(host, other)) {
                 let (apart_until, until) =
                     (&mut self.forwarders.apart_until, self.now + round + 100 * MS);
                 (apart_until[host][other], apart_until[other][host]) = (until, until);

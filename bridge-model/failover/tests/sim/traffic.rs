@@ -84,7 +84,8 @@ impl Switch {
 pub(crate) struct Sent {
     pub(crate) frame: Frame,
     pub(crate) at: u64,
-    /// The location of the destination.
+    /// The locations of the source and the destination.
+    pub(crate) from: usize,
     pub(crate) to: usize,
     /// The frame belongs to the check of silent hosts, which alone judges its loss.
     pub(crate) is_apart: bool,
@@ -117,6 +118,7 @@ impl Ledger {
         self.0.push(Sent {
             frame,
             at,
+            from,
             to,
             is_apart: false,
             is_flooded: false,
