@@ -20,7 +20,7 @@ use crate::drivers::failover::LeaseKeeper;
 pub(super) struct Uplink {
     hold: Option<Hold>,
     step_back: Option<StepBack>,
-    /// Whether any peer has answered since startup.
+    /// Whether a peer answered at the last report. Reports go on until one does.
     was_answered: bool,
     /// Whether the last report to the gateway was of a healthy underlay.
     is_healthy: bool,
@@ -67,9 +67,9 @@ impl Uplink {
         // This runs in every iteration, so the healthy path stops at the first live peer and takes no lock.
         let reaches_peer =
             !self.has_bfd && peers.clone().any(|peer| peer.is_up) || !Peer::are_lost(peers.clone());
-        let has_started = self.was_answered || table.peers.is_empty();
+        let is_answered = self.was_answered || table.peers.is_empty();
         let controller = if keeper.is_last_resort() { Link::Down } else { Link::Up };
-        let is_healthy = has_started
+        let is_healthy = is_answered
             && controller == Link::Up
             && !has_no_link
             && reaches_peer
@@ -93,7 +93,7 @@ impl Uplink {
             reach,
             controller,
         };
-        self.was_answered |= underlay.is_answered;
+        self.was_answered = underlay.is_answered;
         let Isolation { step_back, hold } =
             keeper.enter(|gateway, now| gateway.follow_underlay(now, underlay));
         self.step_back = step_back;
