@@ -1,4 +1,4 @@
-"""`./scripts/bench kernel`: a TCP stream and short frames through Sluice on `af_packet`, beside a Linux bridge with a VXLAN device.
+"""`./scripts/bench kernel`: a TCP stream and short frames through Sluice on `af_packet`, beside a Linux bridge.
 
 A veth runs the receiver's stack on the sender's CPU, so only the CPU time of the whole path compares the two gateways.
 docs/develop/benchmarks.md explains the rows.
