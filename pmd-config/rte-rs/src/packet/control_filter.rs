@@ -12,7 +12,7 @@ use wire::ip::{ETHER_TYPE_IPV4, ETHER_TYPE_IPV6, PROTOCOL_ICMPV6, PROTOCOL_UDP};
 
 const ETHER_TYPE_ARP: u16 = 0x0806;
 /// Version 1, and 24 bytes: a packet without authentication (RFC 5880 section 4.1).
-const BFD_VERSION_AND_LENGTH: u32 = 1 << 29 | 24;
+const BFD_VERSION_AND_LENGTH: u32 = (1 << 29) + 24;
 /// The types of neighbour solicitations and advertisements (RFC 4861).
 const NEIGHBOUR_DISCOVERY: [u8; 2] = [135, 136];
 
