@@ -376,11 +376,11 @@ fn slow_port_behind_a_veth_does_not_fill_the_socket() {
     let mut path = slow_path(1000);
     let frames = train(&[], false, TCP, 40);
 
-    for _ in 0..200 {
+    for _ in 0..900 {
         send(&path.world, &mut path.sender, &frames);
     }
 
-    assert_eq!(path.sender.device.statistics().unwrap().sent_frames, 200 * 40);
+    assert_eq!(path.sender.device.statistics().unwrap().sent_frames, 900 * 40);
 }
 
 #[test]
