@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use bridge_model::catalog::reason::DropReason;
 use bridge_model::compile::{BridgePortRoute, FailedOver, Standby};
-use bridge_model::types::{Fid, PortId};
+use bridge_model::types::{BridgePortId, Fid, PortId};
 
 use super::class::uniform;
 use super::error::{ImageError, dangling, index_u32, too_many};
+use super::flood::List;
 use super::{ClassEntry, ClassKind, ClassWord, FidImage, Flood, Image, InterfaceImage};
 
 impl Image {
@@ -34,7 +35,10 @@ impl Image {
                     self.source.exits.encode_bridge_port(table, replacement)?,
                 );
                 image.bridge_ports[range.index(*id)] = bridge_port;
-                let BridgePortRoute::Port { port, .. } = replacement.route else { continue };
+                let BridgePortRoute::Port { port, .. } = replacement.route else {
+                    image.remove_from_flood_lists(fid, *id, &mut floods)?;
+                    continue;
+                };
                 add_to_flood_lists(&mut image.fids[fid.index()], standby, &mut floods)?;
                 let word = ClassWord::forward(fid, *id);
                 let class =
@@ -46,6 +50,29 @@ impl Image {
         }
         image.floods = floods.into();
         Ok(image)
+    }
+
+    /// Rebuilds those flood lists of a domain that have this bridge port, without it.
+    fn remove_from_flood_lists(
+        &mut self,
+        fid: Fid,
+        id: BridgePortId,
+        floods: &mut Vec<u32>,
+    ) -> Result<(), ImageError> {
+        let fid = &mut self.fids[fid.index()];
+        let index = index_u32("members", fid.bridge_ports.index(id))?;
+        for list in [Flood::UnknownUnicast, Flood::Group].map(|list| list as usize) {
+            let (first, count) = (fid.flood[list] as usize, fid.flood_count[list]);
+            let end = first + usize::from(count);
+            let Some(at) = (first..end).find(|at| floods[*at] == index) else { continue };
+            let rest =
+                List { first: index_u32("flood list elements", floods.len())?, count: count - 1 };
+            floods.extend_from_within(first..at);
+            floods.extend_from_within(at + 1..end);
+            (fid.flood[list], fid.flood_count[list]) = (rest.first, rest.count);
+            fid.flood_peers[list] = rest.peers(floods, &self.bridge_ports);
+        }
+        Ok(())
     }
 
     /// Sets the class of a VLAN on an interface.

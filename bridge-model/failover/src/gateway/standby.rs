@@ -31,7 +31,7 @@ pub struct Progress {
 struct StandbyGroups {
     /// Groups of which this host is the backup.
     taken: BTreeSet<VlanGroupId>,
-    /// Groups whose DF and backup are both other hosts.
+    /// Groups whose backup is another host.
     rerouted: BTreeSet<VlanGroupId>,
 }
 
@@ -68,6 +68,11 @@ impl Standby {
     fn is_of_generation(&self, leases: Option<&Leases>) -> bool {
         let generation = |leases: &Leases| leases.assignments.generation();
         self.leases.as_ref().map(generation) == leases.map(generation)
+    }
+
+    /// The leases of the newest tables, with the VIDs that standby entries have opened.
+    pub(super) fn running(&self) -> Option<Leases> {
+        self.widened(self.leases.as_ref()).or_else(|| self.leases.clone())
     }
 
     /// Returns `compiled` plus the VIDs that standby entries have opened since; `None` if there are none.
@@ -125,12 +130,13 @@ impl Gateway {
                     all.get(segment).is_some_and(|those| !those.intersection(vids).is_empty())
                 };
                 let has_failed = |host| leases.has_failed(segment, host);
-                if is_among(&leases.open) || is_among(&leases.switchover) {
+                let is_df = *designated == self.host;
+                if is_among(&leases.open) != is_df || is_among(&leases.switchover) {
                     continue;
                 }
                 if *backup == self.host {
                     held.taken.extend((!leases.fenced.contains(backup)).then_some(id));
-                } else if *designated != self.host && !has_failed(designated) {
+                } else if is_df || !has_failed(designated) {
                     held.rerouted.insert(id);
                 }
             }
@@ -149,21 +155,23 @@ impl Gateway {
                     && self.may_proceed(assignments, *id)
         };
         let taken = held.taken.iter().copied().filter(is_taken).collect();
+        // A host without heartbeats can hear of the next assignment before it hears of the failure, and a DF that has
+        // stalled may never hear of it.
+        let is_outdated = Some(assignments.generation()) != self.generation();
         let has_moved = |group: &VlanGroup| {
             let has_failed = |host: NodeId| self.has_failed(host, group.segment);
-            has_failed(group.pair.designated) && !group.pair.backup.is_some_and(has_failed)
+            let df = group.pair.designated;
+            (has_failed(df) || is_outdated && Some(df) == self.me())
+                && !group.pair.backup.is_some_and(has_failed)
         };
-        // A host without heartbeats can hear of the next assignment before it hears of the failure.
-        let is_outdated = Some(assignments.generation()) != self.generation();
         let is_rerouted = |id: &VlanGroupId| {
             is_outdated && in_force.rerouted.contains(id)
                 || assignments.vlan_groups().get(id.index()).is_some_and(has_moved)
                     && self.may_proceed(assignments, *id)
         };
-        StandbyGroups {
-            taken,
-            rerouted: held.rerouted.iter().copied().filter(is_rerouted).collect(),
-        }
+        let closed =
+            held.rerouted.iter().filter(|id| !self.is_open(now, assignments.generation(), **id));
+        StandbyGroups { taken, rerouted: closed.copied().filter(is_rerouted).collect() }
     }
 
     /// Whether a takeover of this group should proceed. The next assignment can be committed between the fence and the
@@ -237,8 +245,7 @@ impl Gateway {
     }
 
     fn finish_takeover(&mut self, now: Duration) {
-        let Some(compiled) = &self.standby.leases else { return };
-        let running = self.standby.widened(Some(compiled)).unwrap_or_else(|| compiled.clone());
+        let Some(running) = self.standby.running() else { return };
         self.announce_moves(now);
         self.record_takeovers(now, &running);
     }

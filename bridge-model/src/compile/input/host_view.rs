@@ -155,13 +155,13 @@ impl Leases {
             || self.trunk_down.iter().any(|(of, on)| (of, on) == (gateway, host))
     }
 
-    /// The backup forwarder of a VLAN, unless `here` forwards the VLAN or is its DF.
+    /// The backup forwarder of a VLAN, unless `here` has taken the VLAN over, or is its DF and does not forward it.
     pub(in crate::compile) fn backup(&self, here: &Name, link: &LinkKey) -> Option<&Name> {
         let table = self.assignments.current().segments.get(&link.gateway_bridge)?;
         let (designated, backup) = self.df_and_backup(table.pair(link.vid)?)?;
         let is_open =
             self.open.get(&link.gateway_bridge).is_some_and(|open| open.contains(link.vid));
-        (designated != here && !is_open).then_some(backup)
+        ((designated == here) == is_open).then_some(backup)
     }
 }
 

@@ -10,7 +10,7 @@ use crate::types::{BridgePortId, Name};
 /// The replacement for a bridge port when the DF of a VLAN fails.
 ///
 /// On the backup, the bridge port becomes a trunk that accepts and floods the VLAN's frames, or is retired in favour of
-/// such trunks. On any other host it becomes the tunnel to the backup.
+/// such trunks. On any other host, the DF too, it becomes the tunnel to the backup and is not flooded to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Standby {
     /// The VLAN link whose fail-over activates this entry.

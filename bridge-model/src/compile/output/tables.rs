@@ -75,6 +75,7 @@ impl Tables {
                 let table = &mut tables.fids[fid.index()];
                 table.bridge_ports[standby.id.index()] = standby.replacement;
                 let BridgePortRoute::Port { port, .. } = standby.replacement.route else {
+                    table.flood.retain(|id| *id != standby.id);
                     continue;
                 };
                 table.flood.insert(0, standby.id);

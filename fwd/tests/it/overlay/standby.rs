@@ -1,5 +1,6 @@
 //! With its standby entries applied, an image forwards as the oracle does after the fail-over, and traces agree.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bridge_model::assignment::{Assignment, Assignments, DfPair, DfTable};
@@ -17,6 +18,7 @@ use wire::tunnel::Mark;
 
 use super::traces::predicted;
 use super::{Pair, incremental_build};
+use crate::bench::Bench;
 use crate::differential::expected;
 use crate::leases::frame;
 use crate::transit::{A2, ANN, BROADCAST, T0, UP};
@@ -66,15 +68,25 @@ fn pair(mode: (&str, &str), backup: NodeId, peers_down: &[&str]) -> Pair {
     pair_of(SITE, mode, backup, peers_down)
 }
 
-fn pair_of(site: &str, (mode, trunks): (&str, &str), backup: NodeId, peers_down: &[&str]) -> Pair {
+fn pair_of(site: &str, mode: (&str, &str), backup: NodeId, peers_down: &[&str]) -> Pair {
+    pair_with_df(site, mode, (NodeId(2), backup), peers_down)
+}
+
+fn pair_with_df(
+    site: &str,
+    (mode, trunks): (&str, &str),
+    (df, backup): (NodeId, NodeId),
+    peers_down: &[&str],
+) -> Pair {
     let text = format!("{site}gatewayBridges: [{{name: g, mode: {mode}}}]{trunks}");
     let line = |designated, backup| DfPair { designated, backup: Some(backup) };
-    let lines = MOVING.map(|raw| (vid(raw), line(NodeId(2), backup)));
+    let lines = MOVING.map(|raw| (vid(raw), line(df, backup)));
     let table = DfTable::new(lines.into_iter().chain([(vid(12), line(H3, HERE))])).unwrap();
     let assignment = Assignment { segments: [(name("g"), table)].into(), ..Assignment::default() };
     let leases = Leases {
         assignments: Arc::new(Assignments::new(assignment, None)),
         hosts: (1..).map(NodeId).zip(["gw", "h2", "h3"].map(name)).collect(),
+        open: if df == HERE { moved_to(HERE).taken } else { BTreeMap::new() },
         ..Leases::none()
     };
     let (lags_up, peers_down) =
@@ -110,12 +122,16 @@ fn fail_over(pair: &mut Pair, failed_over: &FailedOver, at: &str) {
     let leases = view.leases.as_mut().unwrap();
     (leases.open, leases.fenced) = (failed_over.taken.clone(), [name("h2")].into());
     oracle.reconfigure(bench.topology.clone(), view);
+    apply(bench, failed_over);
+    incremental_build::check(bench, &bench.tables.failed_over(failed_over), at);
+}
+
+fn apply(bench: &mut Bench, failed_over: &FailedOver) {
     bench.image = Arc::new(bench.image.failed_over(failed_over).unwrap());
     bench.publisher.publish(&bench.image);
     assert!(!bench.publisher.is_current() && bench.worker.poll_image());
     bench.publisher.poll();
     assert!(bench.publisher.is_current());
-    incremental_build::check(bench, &bench.tables.failed_over(failed_over), at);
 }
 
 /// Asserts that pipeline, oracle and trace agree on a frame. Returns the sent frames.
@@ -198,6 +214,29 @@ fn case_63_failover_by_standby_entries_matches_oracle_in_stp_mode_with_transit()
 #[test]
 fn case_63_failover_by_standby_entries_matches_oracle_in_stp_mode_without_transit() {
     check(MODES[3]);
+}
+
+#[test]
+fn case_63_replaced_df_sends_its_vms_frames_to_the_backup_once() {
+    for mode in MODES {
+        let mut pair = pair_with_df(SITE, mode, (HERE, H3), &[]);
+        for trunk in [T0, InterfaceId(1)] {
+            check_frame(&mut pair, trunk, &frame(BROADCAST, SERVER, Some(11)), mode.0);
+        }
+        let sent_to = |pair: &mut Pair, to| {
+            let sent = pair.bench.frame(pair.now, A2, &frame(to, ANN, None)).sent;
+            sent.into_iter().map(|(interface, _)| interface).collect::<Vec<_>>()
+        };
+        let tunnels = |sent: Vec<InterfaceId>| sent.iter().filter(|to| **to == UP).count();
+        let (known, peers) = (sent_to(&mut pair, SERVER), tunnels(sent_to(&mut pair, BROADCAST)));
+        assert!(matches!(known[..], [trunk] if trunk.0 < A2.0), "{}", mode.0);
+
+        apply(&mut pair.bench, &moved_to(H3));
+
+        let expected = if mode == MODES[1] { known } else { vec![UP] };
+        assert_eq!(sent_to(&mut pair, SERVER), expected, "{}", mode.0);
+        assert_eq!(tunnels(sent_to(&mut pair, BROADCAST)), peers, "{}", mode.0);
+    }
 }
 
 #[test]

@@ -9,7 +9,7 @@ use super::planned_port::{Egress, PlannedPort, PlannedStandby};
 use crate::compile::numbering::{BridgePortKey, Domain, trunk_port_key};
 use crate::compile::output::TUNNEL_GROUP;
 use crate::compile::resolve::{Local, LocalTrunk};
-use crate::topology::{LinkKey, MacPolicy, RedundancyMode};
+use crate::topology::{Bridge, LinkKey, MacPolicy, RedundancyMode};
 use crate::types::Name;
 
 /// Adds standby entries to the fully planned bridge ports of a domain.
@@ -20,11 +20,12 @@ pub(super) fn plan(
     bridge_ports: &mut BTreeMap<BridgePortKey, PlannedPort>,
 ) {
     let (Domain::Bridge(bridge), Some(leases)) = (domain, &local.view.leases) else { return };
-    if !local.topology.bridges.get(bridge).is_some_and(|bridge| bridge.admin.is_up()) {
+    let Some(bridge) = local.topology.bridges.get(bridge).filter(|bridge| bridge.admin.is_up())
+    else {
         return;
-    }
+    };
     let (index, mut group) = (local.topology.index(), 0);
-    for key in index.links_of_bridge(bridge) {
+    for key in index.links_of_bridge(&bridge.name) {
         group = (group + 1).min(TUNNEL_GROUP - 1);
         let backup = leases.backup(&local.view.host, key);
         let Some(backup) =
@@ -32,12 +33,8 @@ pub(super) fn plan(
         else {
             continue;
         };
-        let segment = BridgePortKey::segment(key);
         if *backup != local.view.host {
-            if let Some(planned) = bridge_ports.get_mut(&segment) {
-                planned.standby = rerouted(local, planned, backup, bridge)
-                    .map(|to| PlannedStandby::new(key, to).into());
-            }
+            reroute(local, bridge, key, backup, bridge_ports);
             continue;
         }
         for trunk in takeover_trunks(local, key) {
@@ -48,7 +45,7 @@ pub(super) fn plan(
                 // There is no bridge port to replace, so reserve one. Either each trunk is a separate bridge port, or
                 // the segment is unreachable.
                 port_key = BridgePortKey::Standby(name.clone(), key.vid, key.inner_vid);
-                if let Some(remote) = bridge_ports.get_mut(&segment) {
+                if let Some(remote) = bridge_ports.get_mut(&BridgePortKey::segment(key)) {
                     remote.standby =
                         Some(PlannedStandby::new(key, PlannedPort::new(Egress::None, name)).into());
                 }
@@ -66,17 +63,38 @@ pub(super) fn plan(
     }
 }
 
-/// Plans a segment behind the tunnel to `backup`, if it is currently behind a different tunnel.
-fn rerouted(
+/// Plans the tunnel to `backup` in place of each other way into a link's VLAN: a tunnel to the DF, or the DF's trunks.
+fn reroute(
     local: &Local<'_>,
-    planned: &PlannedPort,
+    bridge: &Bridge,
+    key: &LinkKey,
     backup: &Name,
-    bridge: &Name,
-) -> Option<PlannedPort> {
-    let Egress::Tunnel { peer: before, vni } = planned.egress else { return None };
-    let peer = local.usable_peer(backup, bridge).filter(|peer| *peer != before)?;
-    let (egress, port) = (Egress::Tunnel { peer, vni }, Name::of_peer(backup));
-    Some(PlannedPort { egress, port, standby: None, ..*planned })
+    bridge_ports: &mut BTreeMap<BridgePortKey, PlannedPort>,
+) {
+    let vni = bridge.vni.filter(|_| !local.view.fabric.assigns_vni(bridge));
+    let Some((peer, vni)) = local.usable_peer(backup, &bridge.name).zip(vni) else { return };
+    let tunnel = &local.underlay.peers.list[peer.index()].port;
+    let trunks = local.trunks.iter().filter(|trunk| trunk.gateway.name == key.gateway_bridge);
+    // An MLAG takes known unicast from all its hosts, whichever is the DF.
+    let is_mlag = trunks.clone().any(|trunk| trunk.gateway.mode == RedundancyMode::Mlag);
+    let separate = trunks.filter(|trunk| !trunk.gateway.has_segments());
+    let separate = separate.map(|trunk| trunk_port_key(trunk.gateway, &trunk.trunk.name, key));
+    for port_key in separate.chain([BridgePortKey::segment(key)]) {
+        let Some(planned) = bridge_ports.get_mut(&port_key) else { continue };
+        let moves = match planned.egress {
+            Egress::Tunnel { peer: before, .. } => before != peer,
+            Egress::Port { .. } => !is_mlag,
+            Egress::None => false,
+        };
+        if moves {
+            let becomes = PlannedPort {
+                segment: planned.segment,
+                redirect: planned.redirect,
+                ..PlannedPort::new(Egress::Tunnel { peer, vni }, tunnel)
+            };
+            planned.standby = Some(PlannedStandby::new(key, becomes).into());
+        }
+    }
 }
 
 /// The trunks that would flood to a VLAN if this host were its DF, as [`Local`] elects them.

@@ -1,0 +1,116 @@
+//! Tests of fail-over by standby entries.
+
+use super::*;
+
+#[test]
+fn case_63_backup_with_lease_and_empty_queues_takes_over_without_compile() {
+    let mut bench = Bench::leased();
+    bench.publish();
+    bench.announced();
+    bench.report(Report::Failed(Failed { members: [THERE].into(), ..Failed::default() }));
+    assert_eq!(bench.stand_by(true), [], "the fence alone opens nothing");
+
+    bench.set_lease(20, LEASE / 2);
+    assert_eq!(bench.stand_by(true), [Action::MarkQueues, Action::BeginWatch]);
+    assert_eq!(bench.stand_by(false), []);
+    assert_eq!(bench.stand_by(true), []);
+
+    assert_eq!(bench.deadline(), NOW + LEASE / 2);
+    assert_eq!(bench.in_force, Some(FailedOver { taken: only(20), ..FailedOver::default() }));
+    let round = Round { id: RoundId(2), forwarded: only(20), ..Round::default() };
+    assert!(bench.stand_by(true).contains(&Action::Announce(round)));
+    assert!(!bench.gateway.is_failing_over());
+}
+
+#[test]
+fn standby_takeover_survives_republished_tables_and_ends_with_next_assignment() {
+    let mut bench = Bench::leased();
+    bench.publish();
+    bench.set_lease(20, LEASE / 2);
+    bench.settle();
+
+    bench.publish();
+    bench.run();
+    assert_eq!(bench.deadline(), NOW + LEASE / 2);
+    assert_eq!(bench.gateway.failed_over().taken, only(20));
+
+    bench.commit(paired(8), Some(paired(7)));
+    assert_eq!(bench.compile(), [10]);
+    bench.publish();
+    assert!(bench.gateway.failed_over().is_empty());
+}
+
+#[test]
+fn case_67_compile_after_takeover_does_not_restart_announcements() {
+    let mut bench = Bench::new();
+    bench.commit(paired(7), None);
+    bench.set_lease(10, Duration::ZERO);
+    assert!(bench.compile().is_empty());
+    bench.publish();
+    bench.set_lease(20, LEASE);
+    bench.settle();
+
+    bench.control(NOW, Step::Poll);
+    let host = Host { topology: &bench.topology, view: &bench.view };
+    let work = bench.gateway.control(NOW, Step::Workers { host, have_emptied_queues: true });
+
+    assert!(work.tables.is_some() && work.actions.is_empty(), "{work:?}");
+    assert_eq!(bench.compile(), [20]);
+    bench.publish();
+    assert_eq!(bench.announced(), Vids::new());
+}
+
+#[test]
+fn other_hosts_reroute_to_the_backup_only_while_df_is_down_and_backup_is_up() {
+    let mut bench = Bench::of("w", "p0", None);
+    bench.commit(paired(7), None);
+    bench.compile();
+    let host = Host { topology: &bench.topology, view: &bench.view };
+    bench.gateway.handle(NOW, Event::Publishing(Epoch(bench.tables), host));
+    let cases: [(&[NodeId], Vids); 4] = [
+        (&[THERE], only(20)),
+        (&[THERE, HERE], Vids::new()),
+        (&[HERE], only(10)),
+        (&[], Vids::new()),
+    ];
+    for (hosts, rerouted) in cases {
+        let trunks = hosts.iter().map(|host| (*host, 0)).collect();
+        bench.report(Report::Failed(Failed { trunks, ..Failed::default() }));
+        bench.settle();
+        assert_eq!(bench.gateway.failed_over(), FailedOver { taken: Vids::new(), rerouted });
+    }
+}
+
+#[test]
+fn replaced_df_reroutes_to_its_backup_once_its_lease_has_ended() {
+    let events: [fn(&mut Bench); 3] = [
+        |bench| {
+            bench.report(Report::Failed(Failed { members: [HERE].into(), ..Failed::default() }));
+        },
+        |bench| {
+            bench
+                .report(Report::Failed(Failed { trunks: [(HERE, 0)].into(), ..Failed::default() }));
+        },
+        |bench| {
+            bench
+                .commit(assignment(8, [10, 20].map(|raw| (raw, unbacked(THERE)))), Some(paired(7)));
+        },
+    ];
+    for event in events {
+        let mut bench = Bench::leased();
+        bench.publish();
+        let group =
+            bench.gateway.assignments.as_ref().unwrap().vlan_group(&name("gw"), vid(10)).unwrap();
+        event(&mut bench);
+        assert!(!bench.gateway.is_failing_over());
+
+        let (generation, left) = (Generation(7), Duration::ZERO);
+        bench.report(Report::Deadline { generation, group, left, succession: None });
+        bench.settle();
+
+        assert_eq!(
+            bench.gateway.failed_over(),
+            FailedOver { taken: Vids::new(), rerouted: only(10) }
+        );
+    }
+}
