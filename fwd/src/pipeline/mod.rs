@@ -55,7 +55,7 @@ mod tso;
 use std::sync::Arc;
 
 use bridge_model::catalog::reason::DropReason;
-use bridge_model::types::{BridgePortId, Epoch, Fid, InterfaceId};
+use bridge_model::types::{BridgePortId, BridgePortRef, Epoch, Fid, InterfaceId};
 use rtrb::Producer;
 use wire::tunnel::Mark;
 
@@ -63,6 +63,7 @@ use crate::counters::{CounterWriter, PortSlot, TxMeta};
 use crate::events::{DropSample, ProtocolFrame, PuntFrame};
 use crate::frame::{Frame, FrameBurst, Io, Stage};
 use crate::image::{BridgePortImage, ClassEntry, ClassWord, Push};
+use crate::live::Lease;
 use crate::mac::{Isa, LearnEvent};
 use crate::pause::Pause;
 use crate::publication::ImageReceiver;
@@ -336,6 +337,29 @@ impl<F: Frame> Worker<F> {
             delivery: Delivery::Injected,
         };
         self.egress.forward_slow(io, frame, &out);
+    }
+
+    /// Like [`Self::inject`], for a frame that only a forwarder may send. Rule L2 applies, with the earliest deadline of
+    /// any trunk.
+    pub fn inject_as_forwarder<I: Io<Frame = F>>(
+        &mut self,
+        io: &mut I,
+        to: BridgePortRef,
+        mark: Mark,
+        frame: F,
+        now: u64,
+    ) {
+        match self.egress.deadline.rely_on_all(now) {
+            Lease::Valid => self.inject(io, to.fid, to.id, mark, frame),
+            Lease::Expired => self.drop_unleased(io, frame, now),
+        }
+    }
+
+    /// Drops a control plane frame whose lease has ended.
+    fn drop_unleased<I: Io<Frame = F>>(&mut self, io: &mut I, frame: F, now: u64) {
+        self.egress.counters.count_originated();
+        let origin = Origin { interface: NO_INTERFACE, port: PortSlot::UNATTRIBUTED, now };
+        self.egress.drop(io, frame, DropReason::TrunkStandby, origin);
     }
 
     /// Like [`Self::inject`], with a copy for each of several bridge ports.

@@ -172,6 +172,22 @@ fn l2_replayed_frame_does_not_leave_after_its_lease() {
 }
 
 #[test]
+fn o5_query_does_not_leave_after_the_lease() {
+    let mut bench = bench();
+    run_iteration(&mut bench, (NOW, NOW), A2, &[frame(BROADCAST, BOB, None)]);
+    let vm = bench.learner.entries().next().unwrap();
+    let (to, end) = (BridgePortRef::new(vm.fid, vm.bridge_port), NOW + 5);
+    bench.learner.live().set_earliest_deadline(end);
+    for (now, sent, dropped) in [(end - 1, 1, 0), (end, 0, 1)] {
+        let query = HeapFrame::new(&frame(BROADCAST, ANN, None));
+        bench.worker.inject_as_forwarder(&mut bench.io, to, Mark::NONE, query, now);
+        bench.worker.flush(&mut bench.io, now);
+        let seen = bench.observe();
+        assert_eq!((seen.sent.len(), seen.dropped), (sent, vec![STANDBY; dropped]));
+    }
+}
+
+#[test]
 fn l2_control_frames_and_access_ports_are_received_without_a_lease() {
     let mut bench = bench();
     bench.learner.live().set_lease(SHARED, 0);

@@ -29,6 +29,8 @@ pub(crate) enum Originated {
     },
     /// Send to each bridge port. The pipeline adds that port's tags or tunnel headers.
     Inject { fid: Fid, bridge_ports: ArrayVec<BridgePortId, COPIES>, mark: Mark, frame: MbufFrame },
+    /// Send to one bridge port, unless a lease of this host has ended.
+    InjectAsForwarder { to: BridgePortRef, mark: Mark, frame: MbufFrame },
     /// Forward by destination MAC, as if received on a bridge port.
     Relay {
         /// The learning domain and ingress bridge port.
@@ -140,6 +142,16 @@ impl Originator {
             let bridge_ports = chunk.iter().copied().collect();
             self.push(frame, |frame| Originated::Inject { fid, bridge_ports, mark, frame })
         })
+    }
+
+    /// Like [`Self::inject_marked`], under this host's leases: see [`fwd::Worker::inject_as_forwarder`].
+    pub fn inject_as_forwarder(
+        &mut self,
+        to: BridgePortRef,
+        mark: Mark,
+        frame: &[u8],
+    ) -> Result<(), OriginateError> {
+        self.push(frame, |frame| Originated::InjectAsForwarder { to, mark, frame })
     }
 
     /// Returns the number of frames that the worker has yet to take.

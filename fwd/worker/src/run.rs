@@ -139,6 +139,9 @@ impl Loop {
                 Ok(Originated::Inject { fid, bridge_ports, mark, frame }) => {
                     self.worker.inject_copies(&mut self.io, fid, &bridge_ports, mark, frame);
                 }
+                Ok(Originated::InjectAsForwarder { to, mark, frame }) => {
+                    self.worker.inject_as_forwarder(&mut self.io, to, mark, frame, rte_rs::ticks());
+                }
                 Ok(Originated::Relay { source, mark, frame }) => {
                     self.worker.relay(&mut self.io, source, mark, frame);
                 }

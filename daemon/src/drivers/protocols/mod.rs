@@ -157,7 +157,8 @@ pub type Announcement = (Fid, BridgePortId, Content);
 pub enum Content {
     /// A RARP frame from this MAC that is flooded as if it had arrived on the bridge port.
     RarpFrom(MacAddr),
-    /// An IGMP or MLD query. Other hosts do not learn its source.
+    /// An IGMP or MLD query. Other hosts do not learn its source. It needs the lease, because a successor would flood it
+    /// to its trunk.
     Query(Arc<[u8]>),
     /// A loop probe that is passed on into a tunnel.
     Probe(Arc<[u8]>),

@@ -104,9 +104,11 @@ impl Transmitter {
                     originator.relay(source, Mark::NONE, &rarp::announcement(*mac))
                 }
                 Content::Probe(frame) => originator.inject(fid, bridge_port, frame),
-                Content::Query(frame) => {
-                    originator.inject_marked(fid, bridge_port, UNLEARNED, frame)
-                }
+                Content::Query(frame) => originator.inject_as_forwarder(
+                    BridgePortRef::new(fid, bridge_port),
+                    UNLEARNED,
+                    frame,
+                ),
             });
             if matches!(result, Some(Err(OriginateError::Full))) {
                 // The worker's ring is full, as is common just after a takeover. Retry in the next iteration.

@@ -46,6 +46,11 @@ impl ForwardingDeadline {
         Lease::Valid
     }
 
+    /// Like [`Self::rely_on`], for the leases of all trunks.
+    pub(in crate::pipeline) fn rely_on_all(&mut self, now: u64) -> Lease {
+        self.rely_on(self.live.earliest_deadline(), now)
+    }
+
     /// Whether the deadline has passed for some data queued for `interface`. The clock is read last, and only if there
     /// is a lease.
     #[inline]

@@ -106,9 +106,7 @@ impl<F: Frame> Worker<F> {
         now: u64,
     ) {
         if self.egress.deadline.rely_on(until, now) == Lease::Expired {
-            self.egress.counters.count_originated();
-            let origin = Origin { interface: NO_INTERFACE, port: PortSlot::UNATTRIBUTED, now };
-            return self.egress.drop(io, frame, DropReason::TrunkStandby, origin);
+            return self.drop_unleased(io, frame, now);
         }
         match to {
             ReplayTarget::Trunk(interface, port) => {
