@@ -373,14 +373,20 @@ impl Claims {
         forwarded
     }
 
-    /// Returns the VIDs that siblings forward, by the time of their last claims.
-    pub(crate) fn last_forwarded(&self, now: Duration) -> BTreeMap<Duration, Vids> {
-        let mut forwarded: BTreeMap<Duration, Vids> = BTreeMap::new();
+    /// Returns the VIDs that siblings forward, by the time of their last claims. It names the sibling for those that
+    /// it is entitled to, and none for those that it has adopted.
+    pub(crate) fn last_forwarded(&self, now: Duration) -> BTreeMap<(Duration, Option<Name>), Vids> {
+        let mut forwarded: BTreeMap<_, Vids> = BTreeMap::new();
         for (name, segment) in &self.segments {
-            let runs = segment.layout.siblings.keys().flat_map(|host| segment.runs_of(host));
-            for run in runs.filter(|run| run.is_live(now)) {
-                let at_that_time = forwarded.entry(run.last_heard).or_default();
-                at_that_time.entry(name.clone()).or_default().add(&run.forwarded());
+            for host in segment.layout.siblings.keys() {
+                for run in segment.runs_of(host).filter(|run| run.is_live(now)) {
+                    for (by, vids) in
+                        [(None, run.forwarded()), (Some(host.clone()), run.entitled())]
+                    {
+                        let alike = forwarded.entry((run.last_heard, by)).or_default();
+                        alike.entry(name.clone()).or_default().add(&vids);
+                    }
+                }
             }
         }
         forwarded

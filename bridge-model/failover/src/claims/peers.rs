@@ -139,6 +139,10 @@ impl Peer {
         self.relevant(self.claim.forwarded())
     }
 
+    pub(super) fn entitled(&self) -> VlanSet {
+        self.relevant(self.claim.entitled.clone())
+    }
+
     pub(super) fn requested(&self) -> VlanSet {
         self.relevant(self.claim.requested.clone())
     }

@@ -109,6 +109,11 @@ impl Gateway {
         self.open_vids(|deadline| deadline > self.now)
     }
 
+    /// Returns the forwarded VIDs whose opening has been dealt with.
+    pub(super) fn announced(&self) -> Vids {
+        vids::without(&self.forwarded(), &self.announcements.unannounced)
+    }
+
     /// Whether VIDs have moved, and the first round of their announcements has not been sent in full.
     pub fn is_announcing(&self) -> bool {
         let Announcements { series, unannounced, .. } = &self.announcements;
@@ -176,6 +181,8 @@ impl Gateway {
         state.watch = Some(Watch { moved_until: Some(now), reported_until: now });
         state.begin(now, Scope::All, moved);
         self.note_gaps(&opened);
+        self.record_openings(now, &opened);
+        self.note_claims(now);
         self.actions.push(Action::BeginWatch);
         self.send_round(now, |series| series.is_before(1) && series.is_due(now));
     }

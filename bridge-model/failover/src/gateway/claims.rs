@@ -46,9 +46,7 @@ impl Gateway {
         let mut outgoing = Vec::new();
         if !received.is_empty() || self.claims.due().is_some_and(|due| due <= now) {
             outgoing = self.claims.poll(now, &self.facts(now), received);
-            for (heard_at, claimed) in self.claims.last_forwarded(now) {
-                self.last_claims.record(heard_at, &claimed);
-            }
+            self.note_claims(now);
             if self.bases().any(|basis| basis == Basis::Claim) {
                 self.set_deadlines(now);
             }

@@ -100,6 +100,7 @@ pub(super) struct Uplink {
     lost_since: Option<Duration>,
     /// Since when the underlay has worked, and peers have had reason to send to this host.
     pub(super) overlay_since: Option<Duration>,
+    pub(super) lacked_carrier_at: Duration,
     pub(super) reach: Reach,
     /// When `reach` was last reported.
     checked: Duration,
@@ -136,6 +137,7 @@ impl Uplink {
             has_reached_peer: false,
             lost_since: None,
             overlay_since: Some(started),
+            lacked_carrier_at: started,
             reach: Reach::Unknown,
             checked: started,
             silent_for: Duration::ZERO,
@@ -204,6 +206,9 @@ impl Gateway {
         let step_back = if is_isolated { Some(StepBack::Underlay) } else { yielded };
         let uplink = &mut self.uplink;
         uplink.lost_since = lost_since;
+        if carrier == Link::Down {
+            uplink.lacked_carrier_at = now;
+        }
         uplink.overlay_since =
             (uplink.works() && is_answered).then(|| uplink.overlay_since.unwrap_or(now));
         let is_answered = is_answered && controller == Link::Up;

@@ -7,6 +7,7 @@ use bridge_model::topology::VlanSet;
 use bridge_model::types::Name;
 
 use super::Gateway;
+use super::eligibility::Uplink;
 use crate::vids::{self, Vids};
 
 /// How long before the gap a move may have gone unreported, because the forwarder had yet to notice its fault.
@@ -23,32 +24,43 @@ pub struct Gap {
     pub is_of_trunk: bool,
 }
 
-/// When a sibling last claimed to forward each VID.
+/// When each VID was last claimed as forwarded, by this host or a sibling. A sibling is named if it was entitled to it.
 #[derive(Debug, Default)]
-pub(super) struct LastClaims(BTreeMap<Duration, Vids>);
+pub(super) struct LastClaims(BTreeMap<(Duration, Option<Name>), Vids>);
 
-impl LastClaims {
-    pub(super) fn record(&mut self, heard_at: Duration, claimed: &Vids) {
-        vids::add(self.0.entry(heard_at).or_default(), claimed);
+impl Gateway {
+    pub(super) fn note_claims(&mut self, now: Duration) {
+        let own = ((now, None), self.announced());
+        let last = &mut self.last_claims.0;
+        for (key, claimed) in self.claims.last_forwarded(now).into_iter().chain([own]) {
+            vids::add(last.entry(key).or_default(), &claimed);
+        }
         let mut newer = Vids::new();
-        for vids in self.0.values_mut().rev() {
+        for vids in last.values_mut().rev() {
             *vids = vids::without(vids, &newer);
             vids::add(&mut newer, vids);
         }
-        self.0.retain(|_, vids| !vids.is_empty());
+        last.retain(|_, vids| !vids.is_empty());
     }
-}
 
-impl Gateway {
-    /// Records the gaps of VIDs that have just opened. One that no sibling has claimed counts from this host's start.
-    pub(super) fn note_gaps(&mut self, opened: &Vids) {
-        let mut rest = opened.clone();
-        let claims = self.last_claims.0.iter().rev().map(|(at, vids)| (*at, vids));
-        for (began, claimed) in claims.chain([(self.uplink.started, opened)]) {
+    /// Splits VIDs by their last claim: its time, and the sibling that was entitled to them. Those that nobody has
+    /// claimed count from this host's start.
+    pub(super) fn by_last_claim(&self, all: &Vids) -> Vec<(Duration, Option<Name>, Vids)> {
+        let (mut rest, start) = (all.clone(), (self.uplink.started, None));
+        let claims = self.last_claims.0.iter().rev().chain([(&start, all)]);
+        let split = claims.map(|((at, sibling), claimed)| {
             let mut found = rest.clone();
             vids::keep(&mut found, claimed);
             rest = vids::without(&rest, claimed);
-            let gap = |(gateway, vids)| Gap { gateway, vids, began, is_of_trunk: false };
+            (*at, sibling.clone(), found)
+        });
+        split.collect()
+    }
+
+    /// Records the gaps of VIDs that have just opened.
+    pub(super) fn note_gaps(&mut self, opened: &Vids) {
+        for (began, _, found) in self.by_last_claim(opened) {
+            let gap = |(gateway, vids)| (Gap { gateway, vids, began, is_of_trunk: false }, began);
             self.gaps.extend(found.into_iter().map(gap));
         }
     }
@@ -62,16 +74,21 @@ impl Gateway {
             let vids = fault.withdrawn.intersection(open.get(gateway)?);
             let began = now.saturating_sub(fault.detection);
             let is_of_trunk = self.claims.underlay_lost(gateway, host).is_none();
-            Some(Gap { gateway: gateway.clone(), vids, began, is_of_trunk })
+            Some((Gap { gateway: gateway.clone(), vids, began, is_of_trunk }, now))
         }));
-        gaps.sort_by_key(|gap| (!gap.is_of_trunk, gap.began));
+        gaps.sort_by_key(|(gap, _)| (!gap.is_of_trunk, gap.began));
         // Without an underlay no overlay copy arrives, so frames count only once the old forwarder has surely stopped.
-        let (overlay_since, hold) =
-            (self.uplink.overlay_since.unwrap_or(now), self.claims.timing().claim_hold());
-        for gap in &mut gaps {
-            let trusted = overlay_since.min(gap.began + hold / 2);
-            gap.began = gap.began.saturating_sub(UNREPORTED).max(trusted);
-        }
-        gaps
+        // Peers that do not answer are weaker evidence: the old forwarder's own silence may be the cause.
+        let Uplink { overlay_since, lacked_carrier_at, .. } = self.uplink;
+        let delay = self.claims.timing().claim_hold() / 2;
+        let trusted = gaps.into_iter().map(|(gap, last_sign)| {
+            let with_carrier = lacked_carrier_at.min(last_sign + delay);
+            let with_peers = overlay_since.unwrap_or(now).min(gap.began + delay);
+            Gap {
+                began: gap.began.saturating_sub(UNREPORTED).max(with_carrier).max(with_peers),
+                ..gap
+            }
+        });
+        trusted.collect()
     }
 }

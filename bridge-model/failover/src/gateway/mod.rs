@@ -170,7 +170,8 @@ pub struct Gateway {
     overview: Arc<Overview>,
     overview_at: Duration,
     claims: Claims,
-    gaps: Vec<Gap>,
+    /// Each gap with the last sign that its old forwarder still flooded.
+    gaps: Vec<(Gap, Duration)>,
     last_claims: gaps::LastClaims,
     trunk_faults: Faults,
     trunk_faults_at: Duration,

@@ -10,6 +10,7 @@ use bridge_model::types::Name;
 
 use super::{Action, Effect, Gap, Gateway};
 use crate::lease::Succession;
+use crate::vids::{self, Vids};
 
 /// VIDs that this host has taken over.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,7 +59,10 @@ impl Gateway {
         if self.successions.is_empty() {
             return;
         }
-        for (gateway, open) in &leases.open {
+        // Tables can hold a VID before its lease has begun.
+        let mut open = self.entitled(leases, |deadline| deadline > now);
+        vids::keep(&mut open, &leases.open);
+        for (gateway, open) in &open {
             let previous = leases.assignments.previous();
             let index_before =
                 previous.and_then(|old| old.segments.keys().position(|name| name == gateway));
@@ -82,14 +86,32 @@ impl Gateway {
                 let began = now.saturating_sub(gap);
                 let is_of_trunk =
                     lost.is_some() && self.claims.underlay_lost(gateway, &from).is_none();
-                self.gaps.push(Gap {
-                    gateway: gateway.clone(),
-                    vids: vids.clone(),
-                    began,
-                    is_of_trunk,
-                });
+                self.gaps.push((
+                    Gap { gateway: gateway.clone(), vids: vids.clone(), began, is_of_trunk },
+                    last_sign,
+                ));
                 let takeover = Takeover { gateway: gateway.clone(), vids, from, had_failed, gap };
                 self.taken_over.push((takeover, now));
+            }
+        }
+    }
+
+    /// Records the takeovers of leased VIDs that have just opened. An assignment names only the holders of the one
+    /// before it. If a VID had none, or they never forwarded it, its last claim shows whom this host succeeds.
+    pub(super) fn record_openings(&mut self, now: Duration, opened: &Vids) {
+        let Some(running) = self.standby.running().filter(|_| self.has_arbiters()) else { return };
+        self.record_takeovers(now, &running);
+        let mut rest = self.leased();
+        vids::keep(&mut rest, opened);
+        for (Takeover { gateway, vids, .. }, _) in &self.taken_over {
+            rest = vids::without(&rest, &[(gateway.clone(), vids.clone())].into());
+        }
+        for (claimed_at, sibling, found) in self.by_last_claim(&rest) {
+            let Some(from) = sibling else { continue };
+            for (gateway, vids) in found {
+                let (from, gap) = (from.clone(), now.saturating_sub(claimed_at));
+                self.taken_over
+                    .push((Takeover { gateway, vids, from, had_failed: true, gap }, now));
             }
         }
     }

@@ -50,6 +50,8 @@ pub(super) struct Peer {
     lags: Vec<SharedLag>,
     /// When the peer last reported an unreleased lease, for each of its two newest assignment generations.
     held: BTreeMap<Generation, Duration>,
+    /// Until when the peer's heartbeats show no lease: after a stall it waits for one before it releases.
+    doubted_until: Duration,
     /// When the peer was last heard before it gave up a segment, keyed by assignment generation and segment index.
     until: BTreeMap<(Generation, u16), Duration>,
 }
@@ -207,6 +209,7 @@ impl Peer {
             unusable: BTreeSet::new(),
             lags: Vec::new(),
             held: BTreeMap::new(),
+            doubted_until: Duration::ZERO,
             until: BTreeMap::new(),
         };
         peer.update(now, heartbeat);
@@ -227,6 +230,9 @@ impl Peer {
         self.sequence = heartbeat.sequence;
         if now.saturating_sub(self.last_heard) > timing.gone {
             self.steady = None;
+        }
+        if now > self.last_heard + timing.lease {
+            self.doubted_until = now + timing.lease * 2;
         }
         self.update(now, heartbeat);
         Freshness::Newest
@@ -249,7 +255,7 @@ impl Peer {
         for segment in &heartbeat.given_up {
             self.until.entry((generation, *segment)).or_insert(self.last_heard);
         }
-        if !heartbeat.flags.released {
+        if !heartbeat.flags.released && now >= self.doubted_until {
             self.held.insert(generation, now);
         }
         while self.held.len() > 2 {

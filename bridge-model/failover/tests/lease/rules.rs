@@ -226,6 +226,20 @@ fn reassignment_from_a_host_without_a_trunk_counts_as_failover() {
 }
 
 #[test]
+fn gap_counts_from_before_a_stall_although_the_host_is_heard_again() {
+    let mut member = Member::new(2, 1);
+    for stall in [25 * MS, MS] {
+        let heartbeat = member.heartbeat(1);
+        member.event(Event::Received(vec![heartbeat]));
+        member.wait(stall);
+    }
+
+    let before = member.node.succession(member.now, VlanGroupId(0)).unwrap();
+
+    assert_eq!(before.silence, 26 * MS);
+}
+
+#[test]
 fn a_new_assignment_does_not_postpone_the_fence_on_a_silent_member() {
     let mut arbiter = Member::new(3, 1);
     arbiter.wait(15 * MS);
