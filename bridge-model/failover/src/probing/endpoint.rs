@@ -258,7 +258,10 @@ impl Endpoint {
             if path.is_peer_accused() { passing.difference(&accused) } else { passing }
         });
         let abandoned = self.on_any_path(Path::withdrawn).difference(&self.on_any_path(Path::kept));
-        let cleared = self.on_any_path(Path::lacking_there).union(&abandoned);
+        // Peers behind one cut give in only together, and a return would end the evidence against the later one.
+        let turned =
+            self.on_any_path(Path::lacking_there).difference(&self.on_any_path(Path::unexplained));
+        let cleared = turned.union(&abandoned);
         let mut lacking = accused.difference(&passing);
         self.lacking.retain(|&vid, hold_down| {
             let is_over = hold_down.advance(now, passing.contains(vid));
