@@ -257,6 +257,11 @@ impl SwitchPort {
         self.vlans(|port| port.is_idle_and_passive(now))
     }
 
+    /// All VLANs, if the port is closed in only some MST instances.
+    pub(crate) fn partly_closed(&self) -> VlanSet {
+        self.vlans(TreePort::is_partly_closed)
+    }
+
     /// The VLANs that the tree may be holding back, at this port or at another of its switch.
     pub(crate) fn converging(&self, now: Duration) -> VlanSet {
         self.vlans(|port| port.closed_since(now).is_some() || port.is_rerooting(now))

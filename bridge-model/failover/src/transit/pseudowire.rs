@@ -431,6 +431,8 @@ impl Session {
             found.block(&self.linked);
         } else {
             found.block(&near.closed(now).union(&near.blocked(now)).intersection(&self.linked));
+            // An MST instance that gave way to the sibling's port stays blocked until that port's BPDUs have aged out.
+            found.converging.add(&near.partly_closed().intersection(&self.linked));
         }
     }
 

@@ -1,7 +1,6 @@
 //! Checks a pseudowire while the tree is at work: what status says of a closed port, and what a repair costs.
 
 use super::checks::COMPUTE;
-use super::faults::Trees;
 use super::protocol::{HELLO, State, Version};
 use super::watch::Watch;
 use super::{DIRECT, SERVERS};
@@ -63,9 +62,7 @@ pub(super) fn closed_port_is_reported(world: &mut World, watch: &mut Watch, end:
                 && world.says_it_passes(host, vlan)
         })
     })?;
-    // An MST port that is blocked in one instance says nothing new until that has aged out.
-    let limit = if world.setup().trees == Trees::Multiple { 3 * HELLO } else { 3 * HELLO / 2 };
-    if untold > limit {
+    if untold > 3 * HELLO / 2 {
         Err(format!("untold: a closed port, for {} ms", untold / MS))
     } else {
         Ok(())
