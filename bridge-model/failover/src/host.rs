@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bridge_model::catalog::reason::DropReason;
 use bridge_model::compile::{HostView, Link};
-use bridge_model::topology::{Binding, Topology, TrunkPort, VlanSet};
+use bridge_model::topology::{Binding, GatewayBridge, Topology, TrunkPort, VlanSet};
 use bridge_model::types::{InterfaceId, Name};
 
 /// The inputs from which a host's tables are compiled.
@@ -15,6 +15,19 @@ pub struct Host<'a> {
     pub topology: &'a Topology,
     /// The host's links and leases.
     pub view: &'a HostView,
+}
+
+impl Host<'_> {
+    /// Whether the host must keep a gateway bridge's servers on their segment, or else not know them. Behind a sibling
+    /// they would pass for VMs, which it announces to the switch when it becomes the forwarder.
+    pub fn needs_segment(self, gateway: &Name) -> bool {
+        let has_segments =
+            self.topology.gateway_bridges.get(gateway).is_some_and(GatewayBridge::has_segments);
+        let trunks = self.topology.trunks.values().filter(|trunk| trunk.gateway_bridge == *gateway);
+        let mut links = trunks.flat_map(|trunk| self.topology.links_of_trunk(trunk));
+        (has_segments || self.view.leases.is_some())
+            && links.any(|link| link.host == self.view.host)
+    }
 }
 
 /// The trunk faults of this host and its siblings, by gateway bridge and host. A host without a fault has

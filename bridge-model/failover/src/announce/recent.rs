@@ -15,7 +15,9 @@ use bridge_model::types::{IndividualMac, Name, VlanId};
 /// The location of an end host relative to the gateway: in the overlay or in the physical network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MacSide {
-    /// Behind an access port or an external VTEP.
+    /// Behind an access port of this host.
+    OwnVm,
+    /// Behind a host without a trunk, or an external VTEP.
     Overlay,
     /// In this VLAN of the physical network.
     Vlan(VlanId),
@@ -30,9 +32,17 @@ impl MacSide {
         let is_gateway = |peer: &str| gateways.iter().any(|host| host.as_str() == peer);
         match location.vid {
             Some(vid) => Self::Vlan(vid),
-            None if location.port.peer().is_some_and(is_gateway) => Self::Uncertain,
-            None => Self::Overlay,
+            None => match location.port.peer() {
+                None => Self::OwnVm,
+                Some(peer) if is_gateway(peer) => Self::Uncertain,
+                Some(_) => Self::Overlay,
+            },
         }
+    }
+
+    /// Whether the MAC is surely not in the physical network.
+    pub const fn is_overlay(self) -> bool {
+        matches!(self, Self::OwnVm | Self::Overlay)
     }
 }
 

@@ -45,6 +45,7 @@ pub(super) struct LinkPorts<'a> {
     /// This host's trunks into the VLAN. While they are down, the segment is reached through another host, which would
     /// mistake the announced MACs for VMs of this one.
     pub(super) trunks: Vec<Target>,
+    segment: Option<BridgePortId>,
     /// The bridge ports into the bridge's other VLANs.
     other_vlans: BTreeSet<BridgePortId>,
     /// The tunnels to the segment's gateways without an access port in the bridge. A MAC behind one is in the VLAN.
@@ -54,12 +55,14 @@ pub(super) struct LinkPorts<'a> {
 impl<'a> LinkPorts<'a> {
     pub(super) fn new(site: Site<'a>, link: &'a VlanLink, fid: Fid) -> Self {
         let (domain, index) = (Domain::Bridge(link.bridge.clone()), site.topology.index());
+        let segment = site.numbering.bridge_port_id(&domain, &BridgePortKey::segment(&link.key));
         let mut ports = Self {
             site,
             link,
             fid,
             domain,
             trunks: Vec::new(),
+            segment,
             other_vlans: BTreeSet::new(),
             bare_gateways: Vec::new(),
         };
@@ -122,14 +125,18 @@ impl<'a> LinkPorts<'a> {
                 is_overlay && self.bare_gateways.iter().all(|(id, _)| *id != port)
                     || self.other_vlans.contains(&port)
             }
-            Place::Recent(side) => side == MacSide::Overlay,
+            Place::Recent(side) => side.is_overlay(),
         }
     }
 
     /// Whether a MAC is behind this host's trunk into the VLAN.
     pub(super) fn is_behind_trunk(&self, known: &KnownMac) -> bool {
         match known.place {
-            Place::Port(port) => self.trunks.iter().any(|(id, _)| *id == port),
+            // Under spanning tree a takeover leaves the servers on the segment, until the tables are compiled.
+            Place::Port(port) => {
+                !self.trunks.is_empty() && self.segment == Some(port)
+                    || self.trunks.iter().any(|(id, _)| *id == port)
+            }
             Place::Recent(side) => {
                 let (index, vid) = (self.site.topology.index(), self.link.key.vid);
                 // A recent MAC does not name its gateway bridge.
@@ -141,7 +148,12 @@ impl<'a> LinkPorts<'a> {
 
     /// Whether a MAC is behind an access port of this host.
     pub(super) fn is_own_vm(&self, known: &KnownMac) -> bool {
-        let location = known.port().and_then(|port| self.site.numbering.locate(self.fid, port));
-        location.is_some_and(|at| self.site.topology.access_ports.contains_key(&at.port))
+        match known.place {
+            Place::Port(port) => {
+                let location = self.site.numbering.locate(self.fid, port);
+                location.is_some_and(|at| self.site.topology.access_ports.contains_key(&at.port))
+            }
+            Place::Recent(side) => side == MacSide::OwnVm,
+        }
     }
 }

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use bridge_model::compile::{BridgePortKey, HostView, InterfaceView, Link, compile};
+use bridge_model::assignment::{Assignment, Assignments, DfPair, DfTable};
+use bridge_model::compile::{BridgePortKey, HostView, InterfaceView, Leases, Link, compile};
+use bridge_model::replicated::NodeId;
 use bridge_model::site;
 use bridge_model::topology::LinkKey;
 use bridge_model::types::{BridgePortId, IndividualMac, MacAddr, VlanId};
@@ -58,6 +60,10 @@ struct Bench {
 
 impl Bench {
     fn new(text: &str) -> Self {
+        Self::with_leases(text, None)
+    }
+
+    fn with_leases(text: &str, leases: Option<Leases>) -> Self {
         let topology = site::parse("site.yaml", text).unwrap();
         let interface = |text| InterfaceView {
             name: name(text),
@@ -66,6 +72,7 @@ impl Bench {
             link: Link::Up,
         };
         let view = HostView::new(name("gw-a"), ["vm", "eth1", "up"].map(interface).into());
+        let view = HostView { leases, ..view };
         let mut numbering = Numbering::default();
         let tables = compile(&topology, &view, &mut numbering).unwrap().tables;
         let fid = numbering.fid_of_bridge(&name("blue"), None).unwrap();
@@ -172,6 +179,38 @@ fn vlan_of_another_forwarder_gets_only_local_vms_and_those_tentatively() {
     let mut bench = Bench::populated();
     bench.add(&Round { elsewhere: vlan("east"), ..Round::default() });
     assert_eq!(bench.sent(), "{?@gw-b: [2]}");
+}
+
+#[test]
+fn own_vm_that_has_aged_out_is_announced_through_the_forwarder() {
+    let mut bench = Bench::new(SITE);
+    let recent = [(1, MacSide::OwnVm), (2, MacSide::Overlay)];
+    let known =
+        recent.map(|(number, side)| KnownMac { mac: mac(number), place: Place::Recent(side) });
+    let site =
+        Site { topology: &bench.topology, numbering: &bench.numbering, tables: &bench.tables };
+    let round = Round { elsewhere: vlan("east"), ..Round::default() };
+    bench.announcer.add(site, &round, &[(bench.fid, known.into())].into(), |_, _| false);
+    assert_eq!(bench.run(1), [("?@gw-b".to_owned(), vec![1])].into());
+}
+
+#[test]
+fn new_forwarder_in_a_tree_announces_servers_to_the_vteps_before_its_compile() {
+    let shared = SITE.replace("{name: gw}, {name: east}", "{name: gw, mode: stp-transparent}");
+    let shared = shared.replace("gatewayBridge: east, host", "gatewayBridge: gw, host");
+    let shared = shared.replace(", {gatewayBridge: east, vid: 10, bridge: blue}", "");
+    let pair = DfPair { designated: NodeId(2), backup: Some(NodeId(1)) };
+    let table = DfTable::new([(VlanId::new(10).unwrap(), pair)]).unwrap();
+    let assignment = Assignment { segments: [(name("gw"), table)].into(), ..Assignment::default() };
+    let leases = Leases {
+        assignments: Assignments::new(assignment, None).into(),
+        hosts: (1..).map(NodeId).zip(["gw-a", "gw-b"].map(name)).collect(),
+        ..Leases::none()
+    };
+    let mut bench = Bench::with_leases(&shared, Some(leases));
+    bench.learn([1], "gw");
+    bench.add(&bench.round());
+    assert_eq!(bench.run(10).get("@hv-1"), Some(&vec![1]));
 }
 
 #[test]

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use crate::cluster::ORIGINAL;
 use crate::faults::{Class, Expectation, Kind, OF_A_PORT, SILENT};
-use crate::forwarders::Move;
 use crate::gaps::Bound;
 use crate::site::{self, Bfd, Layout};
 use crate::support::MS;
@@ -52,18 +51,13 @@ fn no_frame_is_lost(world: &World) -> Verdict {
 
 fn every_takeover_is_recorded(world: &World) -> Verdict {
     let all = &world.forwarders.moves;
-    // The control thread writes the record, so it misses a VLAN that comes and goes within its compiles.
-    let is_brief = |one: &Move| {
-        all.iter()
-            .any(|next| next.vlan == one.vlan && (one.at + 1..one.at + 60 * MS).contains(&next.at))
-    };
-    let moves = || all.iter().filter(|one| one.at >= world.plan.ready() && !is_brief(one));
+    let moves = || all.iter().filter(|one| one.at >= world.plan.ready());
     let vids = site::vids();
     for one in moves() {
         let made = moves().filter(|other| (other.to, other.vlan) == (one.to, one.vlan)).count();
         let records = world.takeovers.iter().filter(|(host, _)| *host == one.to);
-        if records.filter(|(_, record)| record.vids.contains(vids[one.vlan])).count() < made {
-            return Err(format!("no record: {one:?}"));
+        if records.filter(|(_, record)| record.vids.contains(vids[one.vlan])).count() != made {
+            return Err(format!("not one record: {one:?}"));
         }
     }
     Ok(())
@@ -211,8 +205,10 @@ pub(crate) fn check_run(world: &mut World) -> Verdict {
         let timing = world.plan.timing();
         let dead = u64::try_from((timing.dead_interval + timing.skew).as_nanos()).unwrap();
         world.run_until(world.plan.faults[0].begin + dead + world.plan.scaled(40));
-        // A gateway that runs on needs its compile to send its own VMs' frames to the backup.
-        if world.plan.has(&[Kind::Crash]) {
+        // A host that has lost its MLAG needs its compile to send its own VMs' frames to another host.
+        if world.plan.has(&[Kind::Crash])
+            || world.plan.layout != Layout::Mlag && world.plan.has(&[Kind::Trunk])
+        {
             forwarding_has_returned(world)?;
         }
         let passes = |host, vlan| world.forwards(host, vlan) && world.has_path(host, vlan);
@@ -240,6 +236,9 @@ pub(crate) fn check_run(world: &mut World) -> Verdict {
     while let Some(end) = Some(world.plan.end()).filter(|end| world.now < *end) {
         world.run_until(end);
     }
+    while world.plan.class == Class::PortsAndOther && world.has_open_gap() {
+        world.run_until(world.now + 500 * MS);
+    }
     no_two_hosts_forward_one_vlan(world)?;
     if matches!(world.plan.class, Class::Switchover | Class::NoManagement | Class::Forgery) {
         no_frame_is_lost(world)?;
@@ -264,7 +263,11 @@ pub(crate) fn check_run(world: &mut World) -> Verdict {
     }
     forwarding_has_returned(world)?;
     let is_restarted = world.plan.faults.iter().any(|fault| fault.kind == Kind::Stop);
-    if matches!(world.plan.class, Class::Switchover | Class::Drills) && !is_restarted {
+    if matches!(
+        world.plan.class,
+        Class::Switchover | Class::Drills | Class::FlapAfterDrain | Class::Vacancy
+    ) && !is_restarted
+    {
         every_takeover_is_recorded(world)?;
     }
     Ok(())

@@ -45,6 +45,8 @@ pub(crate) struct DataPlane {
     mlag_siblings: MlagSiblings,
     /// The recent MACs among the silent hosts, by VLAN and MAC.
     pub(crate) recent: BTreeMap<(usize, u8), MacSide>,
+    /// The corrected MACs that wait for their segment's bridge port.
+    pub(crate) unplaced: Vec<(usize, u8)>,
     pub(crate) workers: Workers,
     pub(crate) watch: TrunkWatch,
     /// The newest image as compiled, without standby entries applied.
@@ -131,6 +133,7 @@ impl DataPlane {
             reported_strays: Vec::new(),
             mlag_siblings: MlagSiblings::default(),
             recent: BTreeMap::new(),
+            unplaced: Vec::new(),
             workers,
             published,
             publications: 0,
@@ -459,6 +462,7 @@ impl DataPlane {
         self.handle_with_host(io, |host| Event::Publishing(epoch, host));
         self.configure_trunks(io);
         self.find_lost_lags(io);
+        self.place_macs(io);
         self.send(io, &self.gateway.failed_over());
         self.wake_takeover(io);
         self.relay.set_timing(self.gateway.timing());

@@ -112,7 +112,7 @@ impl World {
         first([
             (
                 !gateways().any(is_cut_off) && !self.is_probed(),
-                "continuity checks need a second trunk, and the underlay for their reports",
+                "continuity checks need a second trunk, and a path for their reports",
             ),
             (
                 has_no_path && gateways().any(hides_loss),
@@ -176,12 +176,20 @@ impl World {
                 "its only frame was lost, and no gateway sees the frames that go to its old place",
             ),
             (
+                self.has_looped(host),
+                "its only frame went round a loop of the tree, so every table may have it at another place",
+            ),
+            (
                 self.has_misled_a_switch(host),
                 "no gateway announces a server to the switches, so one that has missed its frame stays wrong",
             ),
             (
                 from == HOSTS - 1 && !forwarders().any(|one| self.connects(one, from)),
                 "hosts get no announcements, and MAC sync needs the management network",
+            ),
+            (
+                from == HOSTS - 1 && forwarders().any(|one| self.has_missed_absence(one, host)),
+                "the forwarder has not noticed that it was away, so MAC sync has no news",
             ),
             (
                 from == HOSTS - 1
@@ -200,7 +208,7 @@ impl World {
     }
 
     /// The gateway that `host` takes for the forwarder of a VLAN because of its claims.
-    fn adopter(&self, host: usize, vlan: usize) -> Option<usize> {
+    pub(crate) fn adopter(&self, host: usize, vlan: usize) -> Option<usize> {
         let verdicts = self.data_plane(host)?.view.verdicts.as_ref()?;
         let mut adopted = verdicts.values().flat_map(|verdict| &verdict.adopted);
         adopted
@@ -210,16 +218,17 @@ impl World {
 
     /// Why unicast may arrive twice. These are the first of the known holes in `docs/design/failover.md`.
     pub(crate) fn duplicate_excuse(&self, sent: &Sent) -> Excuse {
-        let is_copy = sent.is_flooded && sent.copies.iter().all(|copies| *copies <= 2);
+        let has_at_most =
+            |most| sent.is_flooded && sent.copies.iter().all(|copies| usize::from(*copies) <= most);
         let is_near =
             |one: &Move| one.at.abs_diff(sent.at) < self.plan.scaled(Bound::HandOver.ms());
         first([
             (
-                is_copy && sent.is_relayed,
+                has_at_most(self.plan.layout.gateways().len()) && sent.is_relayed,
                 "an old forwarder cannot tell that the new one has a copy",
             ),
             (
-                is_copy
+                has_at_most(2)
                     && self.plan.layout == Layout::Mlag
                     && self.is_external(sent.from)
                     && (sent.is_unmerged || self.forwarders.moves.iter().any(is_near)),
@@ -236,6 +245,9 @@ impl World {
     }
 
     pub(crate) fn is_probed(&self) -> bool {
-        self.plan.layout.gateways().all(|one| self.has_trunk(one) && self.has_underlay(one))
+        let gateways = || self.plan.layout.gateways();
+        let reports =
+            |one| gateways().all(|other| other == one || !self.is_partitioned(one, other));
+        gateways().all(|one| self.has_trunk(one) && self.has_underlay(one) && reports(one))
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use crate::faults::{Fault, Kind, POWER_OFF, Plan};
+use crate::faults::{Fault, Kind, POWER_OFF, Plan, SILENT};
 use crate::site::{Arbitration, Bfd};
 use crate::support::MS;
 use crate::world::World;
@@ -19,13 +19,14 @@ pub(crate) enum Bound {
     LostVteps,
     MissingVlan,
     SecondEvent,
+    SecondSilentTrunk,
     SpanningTree,
     ReturningPseudowire,
     StaleEntry,
     MissedAnnouncement,
 }
 
-const ROWS: [&str; 13] = [
+const ROWS: [&str; 14] = [
     "hand-over",
     "takeover",
     "takeover without a witness",
@@ -35,6 +36,7 @@ const ROWS: [&str; 13] = [
     "lost VTEPs",
     "missing VLAN",
     "second event",
+    "second silent trunk",
     "spanning tree",
     "returning pseudowire",
     "stale entry",
@@ -99,7 +101,12 @@ impl Plan {
             kind => self.bound(kind).ms(),
         };
         let limits: Vec<u64> = self.faults.iter().filter(counts).map(limit).collect();
-        let more = if limits.len() > 1 { Bound::SecondEvent.ms() } else { 0 };
+        let hides_probes = |one: &&Fault| SILENT.contains(&one.kind) || one.kind == Kind::Apart;
+        let more = match self.faults.iter().filter(counts).filter(hides_probes).count() {
+            2.. if self.rack.is_none() => Bound::SecondSilentTrunk.ms(),
+            _ if limits.len() > 1 => Bound::SecondEvent.ms(),
+            _ => 0,
+        };
         self.scaled(limits.into_iter().max().unwrap_or(Bound::HandOver.ms()) + more)
     }
 }
@@ -116,6 +123,11 @@ impl World {
     /// Whether frames of a VLAN would cross a gateway from the switch to the overlay and back.
     pub(crate) fn has_path(&self, host: usize, vlan: usize) -> bool {
         self.port_passes(host, vlan) && self.has_underlay(host)
+    }
+
+    /// Whether a VLAN is down without an excuse, and still within its limit.
+    pub(crate) fn has_open_gap(&self) -> bool {
+        self.gaps.violation.is_none() && self.gaps.up_at.iter().any(|at| at + 50 * MS < self.now)
     }
 
     pub(crate) fn watch_gaps(&mut self) {

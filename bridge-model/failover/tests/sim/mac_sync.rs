@@ -2,6 +2,7 @@
 
 use bridge_model::compile::BridgePortRoute;
 use bridge_model::types::{BridgePortId, Fid};
+use failover::Host;
 
 use crate::data_plane::DataPlane;
 use crate::site::{self, HOSTS, TRUNK};
@@ -66,6 +67,11 @@ impl DataPlane {
         Some((self.workers.versions.get(&key).map_or(0, |version| version.at), place))
     }
 
+    /// The version of what this host shares about a MAC.
+    pub(crate) fn shared_at(&self, vlan: usize, mac: u8) -> Option<u64> {
+        Some(self.shared(vlan, mac)?.0)
+    }
+
     pub(crate) fn has_fenced(&self, host: usize) -> bool {
         let mut fenced = self.view.leases.iter().flat_map(|leases| &leases.fenced);
         fenced.any(|one| site::index_of(one) == host)
@@ -75,6 +81,8 @@ impl DataPlane {
     fn apply_shared(&mut self, vlan: usize, mac: u8, shared: &[(usize, Option<(u64, Place)>)]) {
         let Some(fid) = self.published.fids[vlan] else { return };
         let (image, key) = (&self.published, (fid, mac));
+        let needs_segment = Host { topology: &self.topology, view: &self.view }
+            .needs_segment(&"gw".parse().unwrap());
         let Workers { macs, versions, .. } = &mut self.workers;
         // An entry on a segment or behind a VTEP outlives its withdrawal.
         let sharer = versions.get(&key).and_then(|version| version.sharer);
@@ -101,6 +109,7 @@ impl DataPlane {
         let port = match place {
             Place::AccessPort => image.port_to(fid, host),
             Place::Trunk if image.trunk_port(vlan, &own_trunk()).is_some() => None,
+            Place::Trunk if needs_segment => image.segment_port(vlan),
             Place::Trunk => image.segment_port(vlan).or_else(|| image.port_to(fid, host)),
             Place::Vtep(vtep) => image.port_to(fid, vtep),
         };

@@ -26,7 +26,7 @@ impl World {
         self.hosts[host].disk.name == host
     }
 
-    fn is_partitioned(&self, from: usize, to: usize) -> bool {
+    pub(crate) fn is_partitioned(&self, from: usize, to: usize) -> bool {
         self.has(from, &[Kind::Partition, Kind::Mute, Kind::Cut(to)])
             || self.has(to, &[Kind::Partition, Kind::Deaf])
     }

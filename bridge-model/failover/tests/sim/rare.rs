@@ -92,6 +92,11 @@ pub(crate) const RARE: &[(Class, u64, &str)] = &[
     (Span, 48, "timers=Default trees=Common failure=[(Crash,0)]"),
     (Span, 69, "timers=Relaxed trees=Common failure=[(Blackhole,1)] arbitration=Majority"),
     (Span, 245, "timers=Relaxed trees=Common failure=[(Pause,0)]"),
+    (
+        Span,
+        5439,
+        "timers=Default version=Rapid failure=[(Pause,0)] trees=Multiple auto_edge=true alternate_agrees=true root=0 costs=[2,3,1] probes=false",
+    ),
     (Span, 88_039, "timers=Slow trees=Multiple failure=[(Drain,0)] arbitration=Majority"),
     (Span, 428_347, "timers=Slow trees=Multiple failure=[(CableTo(0),0)] arbitration=None"),
     (
@@ -104,7 +109,10 @@ pub(crate) const RARE: &[(Class, u64, &str)] = &[
     (PortAmidChanges, 4, "timers=Default"),
     (Storm, 10, "timers=Relaxed"),
     (Rack, 500, ""),
+    (Rack, 8_100_107, ""),
     (Links, 13, "timers=Relaxed"),
+    (Links, 8_100_069, ""),
+    (SilentUnderlayAndOther, 8_100_050, ""),
     (LostPeers, 13, "timers=Relaxed"),
     (
         Span,

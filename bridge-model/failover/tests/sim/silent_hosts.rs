@@ -4,7 +4,7 @@
 mod checks;
 mod knowledge;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use self::checks::Judge;
@@ -43,8 +43,12 @@ pub(crate) struct SilentHost {
     frame: usize,
     /// For each gateway, when it last had the right place, or reason to have it.
     known_at: [Option<u64>; HOSTS],
+    /// For each gateway, when it last lacked that place and any way into the VLAN.
+    lost_segment_at: [Option<u64>; HOSTS],
     /// Since when no gateway had forwarded the VLAN when it came.
     gap_began: Option<u64>,
+    /// For each gateway, whether it has heard that a sibling has adopted the VLAN.
+    is_gap_claimed: [bool; HOSTS],
     pub(crate) has_seen_opening: bool,
     /// A gateway has announced it without knowing its place.
     pub(crate) is_misannounced: bool,
@@ -67,6 +71,8 @@ pub(crate) struct SilentHosts {
     pub(crate) mistaken: BTreeSet<(usize, u8)>,
     /// When each gateway last lacked its underlay, or a BFD session that could be up.
     lacked_overlay_at: [u64; HOSTS],
+    /// When a gateway last announced each MAC.
+    announced_at: BTreeMap<u8, u64>,
     judge: Judge,
 }
 
@@ -183,6 +189,8 @@ impl World {
             since: now,
             frame: self.ledger.0.len(),
             gap_began: Some(self.forwarders.covered_until[vlan]).filter(|until| *until <= now),
+            // An announcement that is still under way can arrive after the host's own frame.
+            is_misannounced: self.silent.announced_at.get(&mac).is_some_and(|at| now < at + MS),
             ..SilentHost::default()
         });
         // A new guest may know its server already, and then only the forwarder sees it.

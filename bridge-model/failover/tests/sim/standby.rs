@@ -29,9 +29,21 @@ impl DataPlane {
             if correction == Correction::ToSegment {
                 io.outputs.push(Output::MovedInGap((vlan, mac), at));
                 self.recent.insert((vlan, mac), MacSide::Vlan(vid));
-                if let Some(port) = self.published.segment_port(vlan) {
-                    self.workers.learn_here(io.now, (fid, mac), port);
+                match self.published.segment_port(vlan) {
+                    Some(port) => self.workers.learn_here(io.now, (fid, mac), port),
+                    None => self.unplaced.push((vlan, mac)),
                 }
+            }
+        }
+    }
+
+    /// Learns the corrected MACs whose segment had no bridge port before this compile.
+    pub(crate) fn place_macs(&mut self, io: &Io<'_>) {
+        for (vlan, mac) in std::mem::take(&mut self.unplaced) {
+            if let Some((fid, port)) =
+                self.published.fids[vlan].zip(self.published.segment_port(vlan))
+            {
+                self.workers.learn_here(io.now, (fid, mac), port);
             }
         }
     }

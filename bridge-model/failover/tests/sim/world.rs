@@ -402,7 +402,10 @@ impl World {
             Output::Vm(frame) => self.ledger.arrive(host, frame),
             Output::Write(write) => self.write(host, write),
             Output::Step if host < VOTERS => self.count_step(),
-            Output::TookOver(takeover) => self.takeovers.push((host, *takeover)),
+            Output::TookOver(takeover) => {
+                self.note(format!("h{host}: records {takeover:?}"));
+                self.takeovers.push((host, *takeover));
+            }
             Output::Note(line) => self.note(format!("h{host}: {line}")),
             Output::Trunk(..) | Output::Step | Output::ToMember(_) | Output::ToSibling(..) => {}
         }

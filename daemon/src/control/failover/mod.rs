@@ -18,6 +18,7 @@ use failover::Host;
 use failover::announce::{MlagSiblings, StaticMoves, TrunkMoves, TrunkVids};
 use failover::gateway::{self, Action, Change, Event, Gateway, Step, Work};
 use fwd_worker::WorkerHandle;
+use parking_lot::Mutex;
 
 use self::announcements::Announcements;
 use self::monitor::Monitor;
@@ -59,6 +60,7 @@ impl FailoverDriver {
             keeper: Arc::clone(&keeper),
             images: publisher.images(),
             workers: publisher.workers().iter().map(WorkerHandle::monitor).collect(),
+            unplaced: Mutex::default(),
             announcements,
             monitor,
             is_stopping: AtomicBool::new(false),
@@ -125,6 +127,7 @@ impl Control {
 
     /// Notifies the fail-over state machine that every worker runs the newest image.
     pub(super) fn notify_running(&mut self) {
+        self.failover.common.place_macs();
         let step = Step::Running(self.publisher.published(), self.view.leases.as_ref());
         self.execute(self.failover.keeper.enter(|gateway, now| gateway.control(now, step)));
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bridge_model::compile::{BridgePortKey, Domain};
 use bridge_model::topology::{LinkKey, TrunkPort, VlanLink};
-use bridge_model::types::{BridgePortId, Fid, IndividualMac, MacAddr, VlanId};
+use bridge_model::types::{BridgePortId, Fid, IndividualMac, MacAddr, Name, VlanId};
 use failover::announce::{MacSide, RecentMac, RecentMacs};
 use failover::gateway::{Action, Gap};
 use failover::standby_trunk::{Correction, StandbySighting};
@@ -27,6 +27,13 @@ struct Heard<'a> {
     gap: &'a Gap,
 }
 
+/// A MAC that has moved into a VLAN which only a standby entry leads to.
+pub(super) struct Unplaced {
+    trunk: Name,
+    link: VlanLink,
+    mac: IndividualMac,
+}
+
 impl Common {
     /// Corrects the MAC table if these actions announce MACs or record a takeover. Call it before they are executed.
     pub(super) fn correct_macs(&self, actions: &[Action]) {
@@ -34,17 +41,40 @@ impl Common {
         {
             let (now, gaps) = self.keeper.enter(|gateway, now| (now, gateway.take_gaps(now)));
             let live = Arc::clone(self.shared.learning.lock().learner.live());
-            correct(&self.shared, live.standby_listener(), now, &gaps);
+            let unplaced = correct(&self.shared, live.standby_listener(), now, &gaps);
+            self.unplaced.lock().extend(unplaced);
+        }
+    }
+
+    /// Learns the corrected MACs whose segment had no bridge port, so that MAC sync tells of them. Call it once the
+    /// workers run the next tables.
+    pub(super) fn place_macs(&self) {
+        let unplaced = std::mem::take(&mut *self.unplaced.lock());
+        if unplaced.is_empty() {
+            return;
+        }
+        let site = self.shared.site();
+        let mut learning = self.shared.learning.lock();
+        for Unplaced { trunk, link, mac } in unplaced {
+            let fid = site.numbering.fid_of(&Domain::Bridge(link.bridge.clone()));
+            if let Some((fid, segment)) = fid.zip(segment_port(&site, &trunk, &link)) {
+                learning.learner.learn_from_standby(fid, mac, segment, self.shared.now());
+            }
         }
     }
 }
 
 /// Applies and removes what the trunks have heard in these VIDs. `now` is the time of the workers' clock.
-fn correct(shared: &Shared, listener: &StandbyListener, now: Duration, gaps: &[Gap]) {
+fn correct(
+    shared: &Shared,
+    listener: &StandbyListener,
+    now: Duration,
+    gaps: &[Gap],
+) -> Vec<Unplaced> {
     let site = shared.site();
     let heard = take(&site, listener, now, gaps);
     if heard.is_empty() {
-        return;
+        return Vec::new();
     }
     let (recent, gateways) = (Arc::clone(&shared.recent_macs.lock()), trunk_hosts(&site.topology));
     let mut learning = shared.learning.lock();
@@ -65,9 +95,10 @@ fn correct(shared: &Shared, listener: &StandbyListener, now: Duration, gaps: &[G
         sides.extend(recent.entries().iter().filter_map(known));
     }
     let mut unplaced = Vec::new();
-    for (one @ &Heard { link, fid, mac, sighting, gap, .. }, side) in sides {
+    for (&Heard { trunk, link, fid, mac, sighting, gap }, side) in sides {
         let Some(correction) = sighting.correction(now, gap, side) else { continue };
-        let segment = segment_port(&site, one).filter(|_| correction == Correction::ToSegment);
+        let segment =
+            segment_port(&site, &trunk.name, link).filter(|_| correction == Correction::ToSegment);
         if segment
             .is_some_and(|segment| learner.learn_from_standby(fid, mac, segment, shared.now()))
         {
@@ -75,17 +106,23 @@ fn correct(shared: &Shared, listener: &StandbyListener, now: Duration, gaps: &[G
         }
         learner.forget(fid, mac);
         if correction == Correction::ToSegment {
-            let (side, expires) =
-                (MacSide::Vlan(link.key.vid), shared.now() + RecentMacs::LIFETIME);
-            unplaced.push(RecentMac { bridge: link.bridge.clone(), mac, side, expires });
+            unplaced.push(Unplaced { trunk: trunk.name.clone(), link: link.clone(), mac });
         }
     }
     drop(learning);
     // The list would still have these in the overlay.
     if !unplaced.is_empty() {
+        let expires = shared.now() + RecentMacs::LIFETIME;
+        let moved = unplaced.iter().map(|&Unplaced { ref link, mac, .. }| RecentMac {
+            bridge: link.bridge.clone(),
+            mac,
+            side: MacSide::Vlan(link.key.vid),
+            expires,
+        });
         *shared.recent_macs.lock() =
-            Arc::new(recent.merged(shared.now(), &site.topology, unplaced));
+            Arc::new(recent.merged(shared.now(), &site.topology, moved.collect()));
     }
+    unplaced
 }
 
 fn take<'a>(
@@ -132,9 +169,9 @@ fn take<'a>(
     heard.collect()
 }
 
-fn segment_port(site: &SiteView, &Heard { trunk, link, .. }: &Heard<'_>) -> Option<BridgePortId> {
+fn segment_port(site: &SiteView, trunk: &Name, link: &VlanLink) -> Option<BridgePortId> {
     let (domain, LinkKey { vid, inner_vid, .. }) = (Domain::Bridge(link.bridge.clone()), &link.key);
-    let own = BridgePortKey::Trunk { trunk: trunk.name.clone(), vid: *vid, inner_vid: *inner_vid };
+    let own = BridgePortKey::Trunk { trunk: trunk.clone(), vid: *vid, inner_vid: *inner_vid };
     [own, BridgePortKey::segment(&link.key)]
         .iter()
         .find_map(|key| site.numbering.bridge_port_id(&domain, key))

@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 
 use super::announcements::Announcements;
 use super::monitor::Monitor;
+use super::standby_trunk::Unplaced;
 use crate::drivers::failover::LeaseKeeper;
 use crate::state::Shared;
 
@@ -96,6 +97,7 @@ pub(super) struct Common {
     pub(super) keeper: Arc<LeaseKeeper>,
     pub(super) images: Arc<Mutex<Images>>,
     pub(super) workers: Vec<WorkerMonitor>,
+    pub(super) unplaced: Mutex<Vec<Unplaced>>,
     pub(super) announcements: Announcements,
     pub(super) monitor: Arc<Monitor>,
     pub(super) is_stopping: AtomicBool,

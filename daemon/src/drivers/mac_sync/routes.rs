@@ -9,7 +9,7 @@ use bridge_model::replicated::{Members, NodeId};
 use bridge_model::topology::{ControlPlane, LinkKey};
 use bridge_model::types::{BridgePortId, Fid, Name};
 use cluster::macs::{DomainId, MacDomain, PortId, Registry};
-use failover::trunk_hosts;
+use failover::{Host, trunk_hosts};
 
 use crate::state::SiteView;
 
@@ -309,13 +309,16 @@ impl Routes {
         by_trunk
     }
 
-    /// Returns the bridge port of a segment. If this host's own trunks lead there, each as a separate bridge port,
-    /// returns `NOWHERE`: MACs that another host found behind its trunks are unknown until learned locally.
+    /// Returns the bridge port of a segment, or `NOWHERE` if MACs that another host found behind its trunks are to be
+    /// unknown: this host's own trunks lead there as separate bridge ports, or it may become the segment's forwarder.
     fn segment_port(&self, domain: &Domain, key: &LinkKey) -> Option<BridgePortId> {
-        let SiteView { numbering, topology, .. } = &*self.site;
+        let SiteView { numbering, topology, view, .. } = &*self.site;
         let is_here = |target| numbering.bridge_port_id(domain, &target).is_some();
-        let segment = numbering.bridge_port_id(domain, &BridgePortKey::segment(key));
-        segment.or_else(|| BridgePortKey::trunks_of(topology, key).any(is_here).then_some(NOWHERE))
+        numbering.bridge_port_id(domain, &BridgePortKey::segment(key)).or_else(|| {
+            let is_unknown = Host { topology, view }.needs_segment(&key.gateway_bridge)
+                || BridgePortKey::trunks_of(topology, key).any(is_here);
+            is_unknown.then_some(NOWHERE)
+        })
     }
 }
 

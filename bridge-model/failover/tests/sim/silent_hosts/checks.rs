@@ -99,7 +99,8 @@ impl World {
         let is_excused = is_deaf(from)
             || is_deaf(host.location)
             || self.silent_host_excuse(&host, from).is_some();
-        flow.was_hindered |= is_excused;
+        let is_muted = |one| self.forwards(one, vlan) && !self.port_takes(one, vlan);
+        flow.was_hindered |= is_excused || self.plan.layout.gateways().any(is_muted);
         if is_excused || !flow.controls.iter().all(has_arrived) || !flow.is_failing {
             (flow.is_failing, flow.stale_since, flow.curable_since) = (true, None, None);
             return;
@@ -154,6 +155,7 @@ impl World {
         let hears = |one| {
             self.has_path(one, vlan)
                 && !self.has_silent_cable(one)
+                && !self.has_lost_segment(one, vlan)
                 && gateways().all(|other| self.connects(one, other))
         };
         gateways().all(hears)

@@ -6,7 +6,7 @@ use failover::announce::MacSide;
 
 use super::SilentHost;
 use crate::faults::{Fault, Kind};
-use crate::site::{self, VTEPS};
+use crate::site::{self, HOSTS, VTEPS};
 use crate::support::MS;
 use crate::traffic::FABRIC;
 use crate::world::World;
@@ -28,11 +28,29 @@ impl World {
             || self.has_right_entry(gateway, host)
     }
 
+    /// Whether a gateway has a silent host at its place only from an earlier stay there.
+    pub(crate) fn has_missed_absence(&self, gateway: usize, host: &SilentHost) -> bool {
+        let shared =
+            self.data_plane(gateway).and_then(|plane| plane.shared_at(host.vlan(), host.mac));
+        self.has_right_entry(gateway, host)
+            && self.ledger.0[host.frame].copies[HOSTS - 1] == 0
+            && shared.is_some_and(|at| (1..host.since).contains(&at))
+    }
+
+    /// Whether a gateway's tables have no way into a VLAN, which then has lost its MACs.
+    pub(super) fn has_lost_segment(&self, gateway: usize, vlan: usize) -> bool {
+        self.data_plane(gateway).is_some_and(|plane| {
+            plane.workers.has_segments && plane.published.segment_port(vlan).is_none()
+        })
+    }
+
     pub(super) fn note_knowledge(&mut self) {
         for index in 0..self.silent.hosts.len() {
             for gateway in self.plan.layout.gateways() {
                 if self.has_right_entry(gateway, &self.silent.hosts[index]) {
                     self.silent.hosts[index].known_at[gateway] = Some(self.now);
+                } else if self.has_lost_segment(gateway, self.silent.hosts[index].vlan()) {
+                    self.silent.hosts[index].lost_segment_at[gateway] = Some(self.now);
                 }
             }
         }
@@ -44,12 +62,20 @@ impl World {
         if !is_settled || !self.has_underlay(gateway) {
             self.silent.lacked_overlay_at[gateway] = self.now;
         }
+        // A sibling's claim ends the gap, even if it gives the VLAN up before its tables forward it.
+        let is_claimed =
+            [0, 1].map(|vlan| self.adopter(gateway, vlan).is_some_and(|by| by != gateway));
+        for host in self.silent.hosts.iter_mut().filter(|host| is_claimed[host.vlan()]) {
+            host.is_gap_claimed[gateway] = true;
+        }
     }
 
     /// Whether a gateway can tell that no forwarder has flooded the frame of a silent host. That takes the overlay,
     /// where the copy would have arrived, or else claims that had long been missing.
     fn is_clearly_in_gap(&self, gateway: usize, host: &SilentHost) -> bool {
-        let Some(began) = host.gap_began else { return false };
+        let Some(began) = host.gap_began.filter(|_| !host.is_gap_claimed[gateway]) else {
+            return false;
+        };
         let hold = u64::try_from(self.plan.timing().claim_hold().as_nanos()).unwrap();
         let started = self.hosts[gateway].started;
         let has_stalled = |one: &Fault| {
@@ -73,7 +99,7 @@ impl World {
                 && self.is_clearly_in_gap(gateway, host)
                 && self.physical_locations().contains(&host.location)
                 && heard_at.is_some_and(|at| *at >= clock.read(host.since))
-                && plane.side_of(vlan, host.mac) == Some(MacSide::Overlay)
+                && plane.side_of(vlan, host.mac).is_some_and(MacSide::is_overlay)
             {
                 host.known_at[gateway] = Some(self.now);
             }
@@ -84,12 +110,14 @@ impl World {
     pub(crate) fn note_announcement(&mut self, gateway: usize, mac: u8) {
         let Some(index) = self.silent.hosts.iter().position(|host| host.mac == mac) else { return };
         let host = self.silent.hosts[index];
+        self.silent.announced_at.insert(mac, self.now);
         // After a flush, MAC sync can bring back the old place from a gateway that has missed the move.
         let side = self.data_plane(gateway).and_then(|plane| plane.side_of(host.vlan(), mac));
         self.note(format!("h{gateway}: announces {mac:#x}, which it has on the side {side:?}"));
-        let has_relapsed = self.silent.flushed_at[gateway] > host.known_at[gateway]
+        let flushed_at = self.silent.flushed_at[gateway].max(host.lost_segment_at[gateway]);
+        let has_relapsed = flushed_at > host.known_at[gateway]
             && self.physical_locations().contains(&host.location)
-            && side == Some(MacSide::Overlay);
+            && side.is_some_and(MacSide::is_overlay);
         self.silent.hosts[index].is_misannounced |= has_relapsed || !self.knows(gateway, &host);
     }
 
@@ -111,12 +139,18 @@ impl World {
         }
     }
 
-    /// Whether the frame of a server in a tree has missed the other switch, or has looped.
+    /// Whether the frame of a silent host has arrived twice in a tree. The check of loops judges if it may.
+    pub(crate) fn has_looped(&self, host: &SilentHost) -> bool {
+        self.plan.tree.is_some()
+            && self.ledger.0[host.frame].copies.iter().any(|copies| *copies > 1)
+    }
+
+    /// Whether the frame of a server in a tree has missed the other switch.
     pub(crate) fn has_misled_a_switch(&self, host: &SilentHost) -> bool {
         let (servers, copies) = (self.physical_locations(), self.ledger.0[host.frame].copies);
         self.plan.tree.is_some()
             && servers.contains(&host.location)
-            && servers.iter().any(|at| *at != host.location && copies[*at] != 1)
+            && servers.iter().any(|at| *at != host.location && copies[*at] == 0)
     }
 
     /// Whether the switch or VTEP at the location `from` sends the frames for a silent host to a gateway.

@@ -5,6 +5,7 @@ use super::protocol::HELLO;
 use crate::checks::Verdict;
 use crate::faults::Plan;
 use crate::gaps::Bound;
+use crate::site::Layout;
 use crate::support::MS;
 use crate::world::World;
 
@@ -92,7 +93,12 @@ impl Watch {
             return Ok(());
         }
         let event = plan.last_event(now);
-        let is_late = |gap: &Gap| gap.until > event + plan.longest_gap(gap.since.min(event), now);
+        let is_late = |gap: &Gap| {
+            // A pseudowire that returns before the tree has replaced it has to join again.
+            let rejoins = plan.layout == Layout::Span && gap.since < event;
+            let join = if rejoins { plan.scaled(Bound::SpanningTree.ms()) } else { 0 };
+            gap.until > event + plan.longest_gap(gap.since.min(event), now).max(join)
+        };
         self.unexplained.extend(before.filter(is_late));
         Ok(())
     }

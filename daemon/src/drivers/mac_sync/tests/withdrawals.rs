@@ -1,5 +1,6 @@
 //! The MACs of a segment survive a takeover, whether the withdrawal or the news of the takeover comes first.
 
+use bridge_model::compile::Leases;
 use cluster::macs::PortId;
 use failover::Timing;
 
@@ -62,6 +63,21 @@ impl World {
         *self.own.elapsed.lock() += Timing::default().takeover_watch();
         self.settle();
     }
+}
+
+#[test]
+fn gateway_without_the_segment_does_not_take_a_server_for_a_vm_of_its_sibling() {
+    let site = site(&[THERE_TRUNK, HERE_TRUNK]);
+    let mut world = World::new(&site);
+    let mut without_forwarder = SiteView::clone(&world.shared.site());
+    without_forwarder.view.leases = Some(Leases::none());
+    world.shared.set_site(Arc::new(without_forwarder));
+    world.reconfigure(&site);
+    world.announce_behind_trunk();
+    world.learn_there(SERVER + 1);
+    world.settle();
+
+    assert_eq!([SERVER, SERVER + 1].map(|mac| world.at(mac)), [None, Some(peer())]);
 }
 
 #[test]
