@@ -268,8 +268,9 @@ impl Segment {
     /// and the new one renews it only when it has the assignment.
     fn leased_beside_a_start(&self, context: &Context<'_>) -> VlanSet {
         let is_starting = |run: &Peer| {
-            let flags = run.claim.flags;
-            run.is_live(context.now) && flags.is_listening && !flags.has_resigned
+            // A host that has resigned may listen for ever, but with a lease it has the assignment.
+            let is_back = run.claim.flags.has_resigned && run.claim.standing == Standing::Leased;
+            run.is_live(context.now) && run.claim.flags.is_listening && !is_back
         };
         let siblings = self.layout.siblings.iter().filter(|_| context.standing != Standing::Static);
         let starting = siblings.filter(|(host, _)| self.runs_of(host).any(is_starting));
