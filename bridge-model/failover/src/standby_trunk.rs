@@ -40,10 +40,10 @@ impl StandbySighting {
     /// Returns the correction at a takeover after `gap`, for a MAC that this host believes to be on `side`.
     pub fn correction(self, now: Duration, gap: &Gap, side: MacSide) -> Option<Correction> {
         let correction = match side {
-            MacSide::OwnVm | MacSide::Overlay => Correction::ToSegment,
-            MacSide::Uncertain if gap.is_of_trunk => Correction::ToSegment,
+            MacSide::Overlay => Correction::ToSegment,
+            MacSide::SiblingVm | MacSide::Uncertain if gap.is_of_trunk => Correction::ToSegment,
             // A forwarder that is cut off floods its own VMs' frames until its lease ends, and no copy arrives.
-            MacSide::Uncertain => Correction::Forget,
+            MacSide::SiblingVm | MacSide::Uncertain => Correction::Forget,
             MacSide::Vlan(_) => return None,
         };
         self.is_unreported(now.saturating_sub(gap.began)).then_some(correction)

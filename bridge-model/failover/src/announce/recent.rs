@@ -12,13 +12,15 @@ use bridge_model::compile::Location;
 use bridge_model::topology::Topology;
 use bridge_model::types::{IndividualMac, Name, VlanId};
 
+use crate::host::Host;
+
 /// The location of an end host relative to the gateway: in the overlay or in the physical network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MacSide {
-    /// Behind an access port of this host.
-    OwnVm,
-    /// Behind a host without a trunk, or an external VTEP.
+    /// Behind an access port or an external VTEP.
     Overlay,
+    /// Behind an access port of another gateway, as MAC sync has said.
+    SiblingVm,
     /// In this VLAN of the physical network.
     Vlan(VlanId),
     /// Behind another gateway, so the MAC may be in the overlay or in the physical network. Announcing it into the
@@ -32,17 +34,28 @@ impl MacSide {
         let is_gateway = |peer: &str| gateways.iter().any(|host| host.as_str() == peer);
         match location.vid {
             Some(vid) => Self::Vlan(vid),
-            None => match location.port.peer() {
-                None => Self::OwnVm,
-                Some(peer) if is_gateway(peer) => Self::Uncertain,
-                Some(_) => Self::Overlay,
-            },
+            None if location.port.peer().is_some_and(is_gateway) => Self::Uncertain,
+            None => Self::Overlay,
         }
     }
 
-    /// Whether the MAC is surely not in the physical network.
+    /// Returns the side of an entry in `bridge` that MAC sync has made. If the bridge has one VLAN, MAC sync puts only
+    /// VMs behind a sibling: it cannot tell which of several VLANs a trunk's MAC is in.
+    #[must_use]
+    pub fn as_shared(self, host: Host<'_>, bridge: &Name) -> Self {
+        let index = host.topology.index();
+        let mut links = index.links_of_bridge(bridge);
+        match (self, links.next(), links.next()) {
+            (Self::Uncertain, Some(link), None) if host.needs_segment(&link.gateway_bridge) => {
+                Self::SiblingVm
+            }
+            _ => self,
+        }
+    }
+
+    /// Whether the MAC is known to be outside the physical network.
     pub const fn is_overlay(self) -> bool {
-        matches!(self, Self::OwnVm | Self::Overlay)
+        matches!(self, Self::Overlay | Self::SiblingVm)
     }
 }
 

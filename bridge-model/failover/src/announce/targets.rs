@@ -148,12 +148,7 @@ impl<'a> LinkPorts<'a> {
 
     /// Whether a MAC is behind an access port of this host.
     pub(super) fn is_own_vm(&self, known: &KnownMac) -> bool {
-        match known.place {
-            Place::Port(port) => {
-                let location = self.site.numbering.locate(self.fid, port);
-                location.is_some_and(|at| self.site.topology.access_ports.contains_key(&at.port))
-            }
-            Place::Recent(side) => side == MacSide::OwnVm,
-        }
+        let location = known.port().and_then(|port| self.site.numbering.locate(self.fid, port));
+        location.is_some_and(|at| self.site.topology.access_ports.contains_key(&at.port))
     }
 }

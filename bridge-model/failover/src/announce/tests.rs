@@ -11,6 +11,7 @@ use bridge_model::topology::LinkKey;
 use bridge_model::types::{BridgePortId, IndividualMac, MacAddr, VlanId};
 
 use super::*;
+use crate::host::Host;
 use crate::vids::Vids;
 
 const PACE: Duration = Duration::from_micros(100);
@@ -182,16 +183,18 @@ fn vlan_of_another_forwarder_gets_only_local_vms_and_those_tentatively() {
 }
 
 #[test]
-fn own_vm_that_has_aged_out_is_announced_through_the_forwarder() {
-    let mut bench = Bench::new(SITE);
-    let recent = [(1, MacSide::OwnVm), (2, MacSide::Overlay)];
-    let known =
-        recent.map(|(number, side)| KnownMac { mac: mac(number), place: Place::Recent(side) });
-    let site =
-        Site { topology: &bench.topology, numbering: &bench.numbering, tables: &bench.tables };
-    let round = Round { elsewhere: vlan("east"), ..Round::default() };
-    bench.announcer.add(site, &round, &[(bench.fid, known.into())].into(), |_, _| false);
-    assert_eq!(bench.run(1), [("?@gw-b".to_owned(), vec![1])].into());
+fn vm_of_a_sibling_is_announced_after_it_has_aged_out_unless_it_may_be_a_server() {
+    let one_vlan = SITE.replace(", {gatewayBridge: east, vid: 10, bridge: blue}", "");
+    for (site, announced) in [(one_vlan.as_str(), Some(vec![1])), (SITE, None)] {
+        let mut bench = Bench::new(site);
+        let (topology, numbering, tables) = (&bench.topology, &bench.numbering, &bench.tables);
+        let host = Host { topology, view: &HostView::new(name("gw-a"), Vec::new()) };
+        let place = Place::Recent(MacSide::Uncertain.as_shared(host, &name("blue")));
+        let (round, known) =
+            (bench.round(), [(bench.fid, vec![KnownMac { mac: mac(1), place }])].into());
+        bench.announcer.add(Site { topology, numbering, tables }, &round, &known, |_, _| false);
+        assert_eq!(bench.run(1).remove("ta"), announced);
+    }
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use bridge_model::compile::Location;
 use bridge_model::types::{BridgePortId, Fid, IndividualMac, MacAddr};
+use failover::Host;
 use failover::announce::{
     Announcer, KnownMac, KnownMacs, MacSide, Place, Present, Round, Site, Stray,
 };
@@ -86,7 +87,12 @@ impl DataPlane {
 
     /// Updates the list of recent MACs from the table.
     pub(crate) fn remember(&mut self, vlan: usize, mac: u8) {
-        self.recent.extend(self.side_of(vlan, mac).map(|side| ((vlan, mac), side)));
+        let Some(mut side) = self.side_of(vlan, mac) else { return };
+        if self.locate(vlan, mac).is_some() && self.is_shared_here(vlan, mac) {
+            let host = Host { topology: &self.topology, view: &self.view };
+            side = side.as_shared(host, &format!("b{vlan}").parse().unwrap());
+        }
+        self.recent.insert((vlan, mac), side);
     }
 
     pub(crate) fn repair(&mut self, io: &mut Io<'_>, strays: Vec<Stray>) {

@@ -168,12 +168,20 @@ impl World {
                 "the forwarder has neither seen it there nor been told",
             ),
             (
+                forwarders().any(|one| self.has_older_share(one, host)),
+                "MAC sync has brought back its old place from a gateway that missed the move",
+            ),
+            (
                 host.is_misannounced,
                 "a gateway that could not know of its move has announced it at its old place",
             ),
             (
                 !host.has_seen_opening && !self.sends_to_a_gateway(host, from),
                 "its only frame was lost, and no gateway sees the frames that go to its old place",
+            ),
+            (
+                forwarders().any(|one| self.is_on_a_stranger(one, host)),
+                "its host has lost its store, so it is fenced, and learns of no takeover",
             ),
             (
                 self.has_looped(host),
@@ -184,8 +192,8 @@ impl World {
                 "no gateway announces a server to the switches, so one that has missed its frame stays wrong",
             ),
             (
-                from == HOSTS - 1 && !forwarders().any(|one| self.connects(one, from)),
-                "hosts get no announcements, and MAC sync needs the management network",
+                from == HOSTS - 1 && !forwarders().any(|one| self.takes_macs_from(from, one)),
+                "hosts get no announcements, and MAC sync needs the management network and an unfenced sender",
             ),
             (
                 from == HOSTS - 1 && forwarders().any(|one| self.has_missed_absence(one, host)),

@@ -72,6 +72,13 @@ impl DataPlane {
         Some(self.shared(vlan, mac)?.0)
     }
 
+    /// Whether the entry of a MAC is from another host.
+    pub(crate) fn is_shared_here(&self, vlan: usize, mac: u8) -> bool {
+        let version =
+            self.published.fids[vlan].and_then(|fid| self.workers.versions.get(&(fid, mac)));
+        version.is_some_and(|version| version.sharer.is_some())
+    }
+
     pub(crate) fn has_fenced(&self, host: usize) -> bool {
         let mut fenced = self.view.leases.iter().flat_map(|leases| &leases.fenced);
         fenced.any(|one| site::index_of(one) == host)
@@ -120,6 +127,11 @@ impl DataPlane {
 }
 
 impl World {
+    pub(crate) fn takes_macs_from(&self, host: usize, other: usize) -> bool {
+        self.data_plane(host)
+            .is_some_and(|plane| self.connects(host, other) && !plane.has_fenced(other))
+    }
+
     /// Has each host learn where the hosts that it reaches know a MAC.
     pub(crate) fn sync_mac(&mut self, vlan: usize, mac: u8) {
         let all: [_; HOSTS] = std::array::from_fn(|host| {
@@ -128,12 +140,9 @@ impl World {
             shared.filter(|(_, place)| is_gateway || *place == Place::AccessPort)
         });
         for host in 0..HOSTS {
-            let Some(plane) = self.data_plane(host) else { continue };
-            let is_heard = |other: &usize| {
-                *other != host && self.connects(host, *other) && !plane.has_fenced(*other)
-            };
+            let is_heard = |other: &usize| *other != host && self.takes_macs_from(host, *other);
             let shared: Vec<_> = (0..HOSTS).filter(is_heard).map(|one| (one, all[one])).collect();
-            let plane = self.data_plane_mut(host).unwrap();
+            let Some(plane) = self.data_plane_mut(host) else { continue };
             plane.apply_shared(vlan, mac, &shared);
             plane.remember(vlan, mac);
         }

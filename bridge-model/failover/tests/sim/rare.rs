@@ -24,6 +24,7 @@ pub(crate) const RARE: &[(Class, u64, &str)] = &[
     (TwoBoxesAndThree, 50, "timers=Relaxed"),
     (WitnessDown, 224, "timers=Default"),
     (WitnessDown, 82_204, "timers=Default"),
+    (WitnessDown, 8_200_284, ""),
     (Degraded, 2, "timers=Relaxed"),
     (Degraded, 14, "timers=Relaxed"),
     (Degraded, 42, "timers=Relaxed"),

@@ -43,8 +43,8 @@ pub(crate) struct SilentHost {
     frame: usize,
     /// For each gateway, when it last had the right place, or reason to have it.
     known_at: [Option<u64>; HOSTS],
-    /// For each gateway, when it last lacked that place and any way into the VLAN.
-    lost_segment_at: [Option<u64>; HOSTS],
+    /// For each gateway, whether its MAC table has had that place.
+    was_in_table: [bool; HOSTS],
     /// Since when no gateway had forwarded the VLAN when it came.
     gap_began: Option<u64>,
     /// For each gateway, whether it has heard that a sibling has adopted the VLAN.

@@ -11,7 +11,7 @@ use crate::state::clock::duration;
 pub(super) fn encode(macs: &[RecentMac], now: Duration) -> v1::ListMacsResponse {
     let macs = macs.iter().filter_map(|one| {
         let vid = match one.side {
-            MacSide::OwnVm | MacSide::Overlay => None,
+            MacSide::Overlay | MacSide::SiblingVm => None,
             MacSide::Vlan(vid) => Some(vid.get().into()),
             MacSide::Uncertain => return None,
         };

@@ -15,7 +15,7 @@ use bridge_model::types::{MacAddr, Name};
 use cluster::host::Cluster;
 use cluster::inbox::Inbox;
 use failover::announce::{MacSide, RecentMac, RecentMacs};
-use failover::trunk_hosts;
+use failover::{Host, trunk_hosts};
 use parking_lot::MutexGuard;
 use proto::v1;
 use tokio::sync::oneshot;
@@ -102,21 +102,32 @@ fn scan(shared: &Shared) -> Vec<RecentMac> {
     let (mut seen, mut next) = (Vec::new(), Some(0));
     while let Some(from) = next.filter(|_| seen.len() < RecentMacs::CAPACITY) {
         let site = shared.site();
-        let SiteView { topology, numbering, epoch, .. } = &*site;
+        let SiteView { topology, numbering, epoch, view, .. } = &*site;
         let learning = shared.learning.lock();
         // Skip the entries if the learner's epoch differs from the site's: their fids and bridge port IDs could resolve
         // to another bridge.
         let is_current = learning.learner.epoch() == Some(*epoch);
         let (entries, rest) =
             learning.learner.entries_in(from, BUCKETS, |entry| is_current && !entry.is_static);
+        let entries = entries.into_iter().filter_map(|entry| {
+            let mac = MacAddr::from_u64(entry.mac).try_into().ok()?;
+            Some((
+                entry,
+                mac,
+                learning.learner.announced_at(entry.fid, mac) == Some(entry.bridge_port),
+            ))
+        });
+        let entries: Vec<_> = entries.collect();
         MutexGuard::unlock_fair(learning);
         let gateways = trunk_hosts(topology);
-        seen.extend(entries.iter().filter_map(|entry| {
+        seen.extend(entries.into_iter().filter_map(|(entry, mac, is_shared)| {
             let location = numbering
                 .locate(entry.fid, entry.bridge_port)
                 .filter(|at| RecentMacs::covers(topology, &at.owner))?;
-            let mac = MacAddr::from_u64(entry.mac).try_into().ok()?;
-            let side = MacSide::of(&location, &gateways);
+            let mut side = MacSide::of(&location, &gateways);
+            if is_shared {
+                side = side.as_shared(Host { topology, view }, &location.owner);
+            }
             Some(RecentMac { bridge: location.owner, mac, side, expires })
         }));
         next = rest;

@@ -177,7 +177,7 @@ pub(super) fn counters(
 
 fn is_in_overlay(topology: &Topology, mode: RedundancyMode, location: &Location) -> bool {
     match MacSide::of(location, &trunk_hosts(topology)) {
-        MacSide::OwnVm | MacSide::Overlay => true,
+        MacSide::Overlay | MacSide::SiblingVm => true,
         // Under spanning tree, a server can be learned behind another gateway as if it were a VM.
         MacSide::Uncertain => mode == RedundancyMode::Lease,
         MacSide::Vlan(_) => false,

@@ -155,10 +155,13 @@ impl World {
         let hears = |one| {
             self.has_path(one, vlan)
                 && !self.has_silent_cable(one)
-                && !self.has_lost_segment(one, vlan)
                 && gateways().all(|other| self.connects(one, other))
         };
+        // A gateway floods a VTEP's frame for a MAC that it lacks, and sees no stray in it.
+        let next =
+            from.checked_sub(VTEPS.start).and_then(|at| self.vteps[at].macs.get(&(vlan, host.mac)));
         gateways().all(hears)
+            && next.is_none_or(|one| *one >= HOSTS || self.has_right_entry(*one, host))
             && self.sends_to_a_gateway(host, from)
             && gateways().any(|one| self.forwards(one, vlan) && self.has_right_entry(one, host))
     }

@@ -37,11 +37,13 @@ impl World {
             && shared.is_some_and(|at| (1..host.since).contains(&at))
     }
 
-    /// Whether a gateway's tables have no way into a VLAN, which then has lost its MACs.
-    pub(super) fn has_lost_segment(&self, gateway: usize, vlan: usize) -> bool {
-        self.data_plane(gateway).is_some_and(|plane| {
-            plane.workers.has_segments && plane.published.segment_port(vlan).is_none()
-        })
+    /// Whether a gateway has lost the right entry, and MAC sync has brought back an older one in its place.
+    pub(crate) fn has_older_share(&self, gateway: usize, host: &SilentHost) -> bool {
+        host.was_in_table[gateway]
+            && !self.has_right_entry(gateway, host)
+            && self
+                .data_plane(gateway)
+                .is_some_and(|plane| plane.is_shared_here(host.vlan(), host.mac))
     }
 
     pub(super) fn note_knowledge(&mut self) {
@@ -49,8 +51,7 @@ impl World {
             for gateway in self.plan.layout.gateways() {
                 if self.has_right_entry(gateway, &self.silent.hosts[index]) {
                     self.silent.hosts[index].known_at[gateway] = Some(self.now);
-                } else if self.has_lost_segment(gateway, self.silent.hosts[index].vlan()) {
-                    self.silent.hosts[index].lost_segment_at[gateway] = Some(self.now);
+                    self.silent.hosts[index].was_in_table[gateway] = true;
                 }
             }
         }
@@ -99,7 +100,7 @@ impl World {
                 && self.is_clearly_in_gap(gateway, host)
                 && self.physical_locations().contains(&host.location)
                 && heard_at.is_some_and(|at| *at >= clock.read(host.since))
-                && plane.side_of(vlan, host.mac).is_some_and(MacSide::is_overlay)
+                && plane.side_of(vlan, host.mac) == Some(MacSide::Overlay)
             {
                 host.known_at[gateway] = Some(self.now);
             }
@@ -114,11 +115,11 @@ impl World {
         // After a flush, MAC sync can bring back the old place from a gateway that has missed the move.
         let side = self.data_plane(gateway).and_then(|plane| plane.side_of(host.vlan(), mac));
         self.note(format!("h{gateway}: announces {mac:#x}, which it has on the side {side:?}"));
-        let flushed_at = self.silent.flushed_at[gateway].max(host.lost_segment_at[gateway]);
-        let has_relapsed = flushed_at > host.known_at[gateway]
+        let has_relapsed = self.silent.flushed_at[gateway] > host.known_at[gateway]
             && self.physical_locations().contains(&host.location)
             && side.is_some_and(MacSide::is_overlay);
-        self.silent.hosts[index].is_misannounced |= has_relapsed || !self.knows(gateway, &host);
+        self.silent.hosts[index].is_misannounced |=
+            has_relapsed || self.has_older_share(gateway, &host) || !self.knows(gateway, &host);
     }
 
     /// Records that a gateway takes a MAC to have moved, because of a frame that its trunk heard at its time `heard`.
@@ -133,10 +134,17 @@ impl World {
         let is_server = |one: &SilentHost| {
             one.mac == mac.1 && self.physical_locations().contains(&one.location)
         };
-        if self.plan.faults.iter().any(has_hidden_copy) && !self.silent.hosts.iter().any(is_server)
+        let has_just_started = at < self.hosts[gateway].started + recovery;
+        if (has_just_started || self.plan.faults.iter().any(has_hidden_copy))
+            && !self.silent.hosts.iter().any(is_server)
         {
             self.silent.mistaken.insert(mac);
         }
+    }
+
+    /// Whether a silent host is a VM on a host that is not in the cluster of a gateway.
+    pub(crate) fn is_on_a_stranger(&self, gateway: usize, host: &SilentHost) -> bool {
+        host.location < HOSTS && self.cluster_of(host.location) != self.cluster_of(gateway)
     }
 
     /// Whether the frame of a silent host has arrived twice in a tree. The check of loops judges if it may.
