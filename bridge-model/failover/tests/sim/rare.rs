@@ -113,7 +113,6 @@ pub(crate) const RARE: &[(Class, u64, &str)] = &[
     (Rack, 8_100_107, ""),
     (Links, 13, "timers=Relaxed"),
     (Links, 8_100_069, ""),
-    (SilentUnderlayAndOther, 8_100_050, ""),
     (LostPeers, 13, "timers=Relaxed"),
     (
         Span,

@@ -210,6 +210,28 @@ fn r6_gap_begins_with_the_last_claim_of_a_sibling_that_dies_or_returns_without_t
 }
 
 #[test]
+fn r6_frames_heard_without_carrier_move_no_vm_while_the_old_forwarder_still_floods() {
+    let (mut gateway, second) = (Bench::leased().gateway, Duration::from_secs(1));
+    let (dark, stopped) = (NOW + second * 2, NOW + second * 4);
+    for (now, carrier) in [(dark, Link::Down), (dark + STEP, Link::Up)] {
+        let _ = gateway.follow_underlay(
+            now,
+            Underlay {
+                carrier,
+                peers: &[],
+                is_answered: true,
+                reach: Reached,
+                controller: Link::Up,
+            },
+        );
+    }
+    let (began, vids) = (NOW + second, VlanSet::all());
+    gateway.gaps.push((Gap { gateway: name("gw"), vids, began, is_of_trunk: false }, stopped));
+
+    assert_eq!(gateway.take_gaps(stopped)[0].began, dark);
+}
+
+#[test]
 fn stop_waits_for_a_sibling_that_is_not_yet_the_backup() {
     for is_drained in [false, true] {
         let mut pair = Pair::new();
