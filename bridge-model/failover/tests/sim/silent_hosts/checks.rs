@@ -88,7 +88,9 @@ impl World {
         let Some(index) = flow.sent else { return };
         let has_arrived = |&(index, at): &(usize, usize)| self.ledger.0[index].copies[at] > 0;
         if has_arrived(&(index, host.location)) {
-            *flow = Flow { since: flow.since, ..Flow::default() };
+            // An old forwarder's relay hides a stale entry for a while.
+            let was_hindered = flow.was_hindered && self.ledger.0[index].is_relayed;
+            *flow = Flow { since: flow.since, was_hindered, ..Flow::default() };
             return;
         }
         let (sent, vlan) = (&self.ledger.0[index], vlan_of(host.mac));
