@@ -59,7 +59,9 @@ impl World {
         for host in self.silent.hosts.clone() {
             for from in self.senders(host.location) {
                 let flow = before.remove(&(host.mac, from)).filter(|it| it.since == host.since);
-                let mut flow = flow.unwrap_or(Flow { since: host.since, ..Flow::default() });
+                let was_hindered = self.is_deaf(from, host.since);
+                let mut flow =
+                    flow.unwrap_or(Flow { since: host.since, was_hindered, ..Flow::default() });
                 self.judge_flow(host, from, &mut flow);
                 let (vlan, source) = (vlan_of(host.mac), (talker(from), from));
                 flow.sent = Some(self.send_apart(vlan, source, (host.mac, host.location)));
@@ -84,6 +86,15 @@ impl World {
         }
     }
 
+    /// Whether the VTEP at a location, or else the switch, misses frames at the time `at`.
+    fn is_deaf(&self, location: usize, at: u64) -> bool {
+        if VTEPS.contains(&location) {
+            at < self.vteps[location - VTEPS.start].deaf_until
+        } else {
+            at < self.silent.switch_deaf_until
+        }
+    }
+
     fn judge_flow(&mut self, host: SilentHost, from: usize, flow: &mut Flow) {
         let Some(index) = flow.sent else { return };
         let has_arrived = |&(index, at): &(usize, usize)| self.ledger.0[index].copies[at] > 0;
@@ -94,12 +105,8 @@ impl World {
             return;
         }
         let (sent, vlan) = (&self.ledger.0[index], vlan_of(host.mac));
-        let is_deaf = |at: usize| match at {
-            _ if VTEPS.contains(&at) => sent.at < self.vteps[at - VTEPS.start].deaf_until,
-            _ => sent.at < self.silent.switch_deaf_until,
-        };
-        let is_excused = is_deaf(from)
-            || is_deaf(host.location)
+        let is_excused = self.is_deaf(from, sent.at)
+            || self.is_deaf(host.location, sent.at)
             || self.silent_host_excuse(&host, from).is_some();
         let is_muted = |one| self.forwards(one, vlan) && !self.port_takes(one, vlan);
         flow.was_hindered |= is_excused || self.plan.layout.gateways().any(is_muted);
