@@ -39,8 +39,8 @@ impl MacSide {
         }
     }
 
-    /// Returns the side of an entry in `bridge` that MAC sync has made. If the bridge has one VLAN, MAC sync puts only
-    /// VMs behind a sibling: it cannot tell which of several VLANs a trunk's MAC is in.
+    /// Returns the side of an entry in `bridge` that MAC sync has made. In a bridge with one VLAN, MAC sync puts only
+    /// VMs behind a sibling. With several VLANs it may put servers there too, because it does not name their VLAN.
     #[must_use]
     pub fn as_shared(self, host: Host<'_>, bridge: &Name) -> Self {
         let index = host.topology.index();

@@ -268,7 +268,7 @@ impl Segment {
     /// and the new one renews it only when it has the assignment.
     fn leased_beside_a_start(&self, context: &Context<'_>) -> VlanSet {
         let is_starting = |run: &Peer| {
-            // A host that has resigned may listen for ever, but with a lease it has the assignment.
+            // A resigned host may never finish listening, so its lease shows that its start is over.
             let is_back = run.claim.flags.has_resigned && run.claim.standing == Standing::Leased;
             run.is_live(context.now) && run.claim.flags.is_listening && !is_back
         };

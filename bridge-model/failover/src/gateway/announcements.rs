@@ -109,7 +109,7 @@ impl Gateway {
         self.open_vids(|deadline| deadline > self.now)
     }
 
-    /// Returns the forwarded VIDs whose opening has been dealt with.
+    /// Returns the forwarded VIDs whose announcements have begun, or that need none.
     pub(super) fn announced(&self) -> Vids {
         vids::without(&self.forwarded(), &self.announcements.unannounced)
     }

@@ -43,8 +43,8 @@ impl Gateway {
         last.retain(|_, vids| !vids.is_empty());
     }
 
-    /// Splits VIDs by their last claim: its time, and the sibling that was entitled to them. Those that nobody has
-    /// claimed count from this host's start.
+    /// Groups VIDs by the time of their last claim, and by the sibling that was entitled to them. A VID that was never
+    /// claimed gets the time of this host's start.
     pub(super) fn by_last_claim(&self, all: &Vids) -> Vec<(Duration, Option<Name>, Vids)> {
         let (mut rest, start) = (all.clone(), (self.uplink.started, None));
         let claims = self.last_claims.0.iter().rev().chain([(&start, all)]);

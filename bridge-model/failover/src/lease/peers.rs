@@ -50,7 +50,7 @@ pub(super) struct Peer {
     lags: Vec<SharedLag>,
     /// When the peer last reported an unreleased lease, for each of its two newest assignment generations.
     held: BTreeMap<Generation, Duration>,
-    /// Until when the peer's heartbeats show no lease: after a stall it waits for one before it releases.
+    /// Until when the peer's heartbeats prove no lease. A peer that has stalled waits one lease before it releases.
     doubted_until: Duration,
     /// When the peer was last heard before it gave up a segment, keyed by assignment generation and segment index.
     until: BTreeMap<(Generation, u16), Duration>,

@@ -258,7 +258,7 @@ impl Endpoint {
             if path.is_peer_accused() { passing.difference(&accused) } else { passing }
         });
         let abandoned = self.on_any_path(Path::withdrawn).difference(&self.on_any_path(Path::kept));
-        // Peers behind one cut give in only together, and a return would end the evidence against the later one.
+        // Peers behind one cut withdraw only together, so the VLAN returns only once all of them are blamed.
         let turned =
             self.on_any_path(Path::lacking_there).difference(&self.on_any_path(Path::unexplained));
         let cleared = turned.union(&abandoned);
