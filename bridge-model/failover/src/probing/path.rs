@@ -332,7 +332,10 @@ impl Path {
             session.note_reception(now);
         }
         let mut vids = std::mem::take(&mut session.from_unknown).difference(&forwarded);
-        if !company.is_heard {
+        if company.is_heard {
+            // The peer may have taken the VLAN over from the sender within this round.
+            session.from_overlay = session.from_overlay.difference(&forwarded);
+        } else {
             vids.add(&session.from_overlay);
         }
         for vid in vids.iter() {

@@ -196,3 +196,16 @@ fn r8_rack_that_starts_without_its_uplink_is_withdrawn_by_claims_alone() {
     }
     assert_eq!((bench.withdrawn(), bench.ever_withdrawn()), (rack(), rack()));
 }
+
+#[test]
+fn r8_last_frames_of_a_neighbour_do_not_vouch_for_its_successor() {
+    let mut bench = Bench::with_rack(&[0, 1, 2, 3], Some(frames(true)));
+    bench.uplink(Some(Fault::Deaf), &[]);
+    bench.run(4);
+    bench.ports[1].own_traffic = Some(sighting(1, Origin::Overlay));
+    bench.ports[2].forwarded = std::mem::take(&mut bench.ports[0].forwarded);
+    bench.run(1);
+    bench.ports[1].own_traffic = None;
+    bench.run(7);
+    assert_eq!(bench.withdrawn(), rack());
+}
