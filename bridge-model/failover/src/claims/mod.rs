@@ -282,6 +282,12 @@ impl Claims {
         adopting.map(|(name, segment)| (name.clone(), segment.adopted.clone())).collect()
     }
 
+    /// Returns the VIDs that the newest tables keep closed, whatever the leases say.
+    pub(crate) fn closed(&self) -> Vids {
+        let closed = |one: &Segment| (one.name.clone(), one.closed_in_tables(&self.site.host));
+        self.segments.values().map(closed).collect()
+    }
+
     /// Returns the segments on which this host has resigned, and so would not take over any VID.
     pub fn resigned(&self) -> BTreeSet<Name> {
         let resigned = self.segments.values().filter(|segment| segment.has_resigned);

@@ -146,6 +146,12 @@ impl Segment {
         self.in_tables.iter().all(|verdict| *verdict == self.verdict)
     }
 
+    /// The VIDs that the newest published tables of `host` withhold, or leave to an adopter.
+    pub(super) fn closed_in_tables(&self, host: &Name) -> VlanSet {
+        let elsewhere = self.published.adopted.iter().filter(|(by, _)| *by != host);
+        elsewhere.fold(self.published.closed(&self.layout.shared), |all, (_, vids)| all.union(vids))
+    }
+
     /// The VIDs that tables with `verdict` forward.
     pub(super) fn open_under(&self, verdict: &Verdict, host: &Name) -> VlanSet {
         let entitled = self.entitled.difference(&verdict.closed(&self.layout.shared));

@@ -228,18 +228,21 @@ impl Gateway {
         None
     }
 
-    /// Adds the VLAN groups that standby entries have taken over to the rows of the newest tables.
+    /// Adds the VLAN groups that standby entries have taken over to the rows of the newest tables. VIDs that claims keep
+    /// closed have no such entries.
     fn add_taken_rows(&mut self) {
         let Standby { tables, leases: Some(Leases { assignments, .. }), in_force, .. } =
             &self.standby
         else {
             return;
         };
+        let closed = self.claims.closed();
         for trunk in self.rows.get_mut(tables).into_iter().flatten() {
             let segment = trunk.segment.clone();
+            let closed = closed.get(&segment).cloned().unwrap_or_default();
             let groups = assignments.vlan_groups_of(&segment);
             for (id, _, vids) in groups.filter(|(id, ..)| in_force.taken.contains(id)) {
-                trunk.add(vids, Basis::Lease((assignments.generation(), id)));
+                trunk.add(&vids.difference(&closed), Basis::Lease((assignments.generation(), id)));
             }
         }
     }

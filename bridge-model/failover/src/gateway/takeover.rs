@@ -62,7 +62,7 @@ impl Gateway {
         // Tables can hold a VID before its lease has begun.
         let mut open = self.entitled(leases, |deadline| deadline > now);
         vids::keep(&mut open, &leases.open);
-        for (gateway, open) in &open {
+        for (gateway, open) in &vids::without(&open, &self.claims.closed()) {
             let previous = leases.assignments.previous();
             let index_before =
                 previous.and_then(|old| old.segments.keys().position(|name| name == gateway));

@@ -23,6 +23,36 @@ fn case_63_backup_with_lease_and_empty_queues_takes_over_without_compile() {
 }
 
 #[test]
+fn vlan_that_claims_withhold_is_neither_announced_nor_recorded_until_it_opens() {
+    let mut bench = Bench::leased();
+    let verdict = Verdict {
+        has_listened: true,
+        withheld: [vid(20)].into_iter().collect(),
+        ..Verdict::default()
+    };
+    bench.view.verdicts = Some([(name("gw"), verdict)].into());
+    bench.publish();
+    bench.announced();
+    let known = bench.gateway.assignments.clone().unwrap();
+    let (generation, group) = (known.generation(), known.vlan_group(&name("gw"), vid(20)).unwrap());
+    let succession = Some(Succession {
+        from: THERE,
+        silence: LEASE,
+        had_failed: true,
+        group: known.vlan_groups()[group.index()],
+    });
+    bench.report(Report::Deadline { generation, group, left: LEASE, succession });
+    bench.settle();
+    assert_eq!((bench.gateway.forwarded(), bench.gateway.taken_over.len()), (only(10), 0));
+
+    bench.end_listening();
+    bench.compile();
+    bench.publish();
+    assert_eq!(bench.announced(), only(20));
+    assert!(matches!(bench.gateway.actions[..], [Action::TookOver(_)]));
+}
+
+#[test]
 fn standby_takeover_survives_republished_tables_and_ends_with_next_assignment() {
     let mut bench = Bench::leased();
     bench.publish();
