@@ -389,7 +389,7 @@ impl Claims {
                     for (by, vids) in
                         [(None, run.forwarded()), (Some(host.clone()), run.entitled())]
                     {
-                        let alike = forwarded.entry((run.last_heard, by)).or_default();
+                        let alike = forwarded.entry((run.forwarded_at(), by)).or_default();
                         alike.entry(name.clone()).or_default().add(&vids);
                     }
                 }

@@ -38,8 +38,8 @@ pub(super) struct Peer {
     /// When an unverifiable claim of this peer last arrived. A gateway of another cluster sends only such claims on
     /// the trunk.
     pub(super) last_heard_unverified: Option<Duration>,
-    /// For a member: the VLAN in which it was last heard.
-    pub(super) heard_in: Option<VlanId>,
+    /// For a member: when it was last heard on a trunk, and in which VLAN.
+    pub(super) heard_on_trunk: Option<(Duration, VlanId)>,
     /// A time until which the peer's underlay passed frames both ways.
     underlay_passed: Option<Duration>,
     /// When a claim last showed that the peer is on this segment.
@@ -63,7 +63,7 @@ impl Peer {
             trust,
             last_heard: now,
             last_heard_unverified: None,
-            heard_in: None,
+            heard_on_trunk: None,
             underlay_passed: None,
             seen_on_segment: now,
             echo: None,
@@ -77,11 +77,13 @@ impl Peer {
     /// Records the path of a member's newest claim, before that replaces `self.claim`.
     fn record_path(&mut self, now: Duration, source: &Source, claim: &Claim) {
         match source {
-            Source::Trunk(_, vid) => self.heard_in = Some(*vid),
+            Source::Trunk(_, vid) => self.heard_on_trunk = Some((now, *vid)),
             Source::Underlay(_) if claim.flags.has_underlay => self.underlay_passed = Some(now),
             Source::Underlay(_) | Source::Management => {}
         }
-        if self.claim.flags.has_underlay && !claim.flags.has_underlay {
+        // A peer that resigns in the same claim has lost its carrier just now. Its answers have not expired.
+        let (before, after) = (self.claim.flags, claim.flags);
+        if before.has_underlay && !after.has_underlay && before.has_resigned == after.has_resigned {
             self.underlay_passed =
                 self.underlay_passed.min(Some(now.saturating_sub(ANSWER_LIFETIME)));
         }
@@ -91,6 +93,13 @@ impl Peer {
     pub(super) fn underlay_lost(&self) -> Option<Duration> {
         let round = self.claim.hold_time / ROUNDS.into();
         self.underlay_passed.filter(|passed| self.last_heard > *passed + round * 3 / 2)
+    }
+
+    /// The last time at which the peer can have forwarded what it claims. A resigned peer keeps claiming its VIDs, also
+    /// without carrier.
+    pub(super) fn forwarded_at(&self) -> Duration {
+        let on_trunk = self.heard_on_trunk.filter(|_| self.claim.flags.has_resigned);
+        on_trunk.map_or(self.last_heard, |(at, _)| at)
     }
 
     pub(super) fn is_verified(&self) -> bool {

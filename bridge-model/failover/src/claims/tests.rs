@@ -1,6 +1,8 @@
 //! Tests of directly connected claim state machines whose tables take effect at once. The simulation crate adds delays,
 //! leases and faults.
 
+mod gaps;
+
 use bridge_model::compile::{HostView, InterfaceView, Leases, Link};
 use bridge_model::key::ClusterKey;
 use bridge_model::topology::Topology;

@@ -183,7 +183,7 @@ impl Segment {
         let mut vids = transmitter.advance_lap(&layout.own.carried, steps);
         vids.extend(transmitter.preferred.filter(|_| !is_alone));
         // Continuity checks expect each member to get a claim in every round.
-        vids.extend(peers.values().filter_map(|peer| peer.heard_in));
+        vids.extend(peers.values().filter_map(|peer| Some(peer.heard_on_trunk?.1)));
         vids
     }
 
