@@ -95,20 +95,25 @@ fn works(world: &World, host: usize) -> bool {
     has_port && !world.is_drained(host) && (is_single || is_promised(world, host))
 }
 
+fn vacant_vlan(world: &World) -> Option<usize> {
+    let forwards = |host: usize, vlan: usize| {
+        world.has_trunk(host) && world.hosts[host].forwards_until[vlan] > world.now
+    };
+    (0..2).find(|vlan| !world.plan.layout.gateways().any(|host| forwards(host, *vlan)))
+}
+
 /// Checks that every VLAN has a forwarder if any gateway works. If such a gateway has its underlay too, the server and
 /// the VMs must reach each other. The server sends first, so the switch must already know where the VMs are.
 fn forwarding_has_returned(world: &mut World) -> Verdict {
     let working: Vec<usize> =
         world.plan.layout.gateways().filter(|host| works(world, *host)).collect();
-    for vlan in (0..2).filter(|_| !working.is_empty()) {
-        let forwards = |host: usize| {
-            world.has_trunk(host) && world.hosts[host].forwards_until[vlan] > world.now
-        };
-        if !world.plan.layout.gateways().any(forwards) {
-            return Err(format!(
-                "outage: VLAN {vlan} has no forwarder, although {working:?} could be"
-            ));
-        }
+    let has_underlay = working.iter().any(|host| world.has_underlay(*host));
+    if !working.is_empty() && !has_underlay && vacant_vlan(world).is_some() {
+        // They may just have stepped back for a sibling without a majority, which first waits for a lease.
+        world.run_until(world.now + world.plan.scaled(Bound::SecondEvent.ms()));
+    }
+    if let Some(vlan) = vacant_vlan(world).filter(|_| !working.is_empty()) {
+        return Err(format!("outage: VLAN {vlan} has no forwarder, although {working:?} could be"));
     }
     let is_forgotten = |host: &usize| world.has(*host, &[Kind::Controller]);
     let forwards =
@@ -119,7 +124,7 @@ fn forwarding_has_returned(world: &mut World) -> Verdict {
     {
         return Err(format!("black hole: h{host} forwards without its controller"));
     }
-    if !working.iter().any(|host| world.has_underlay(*host)) {
+    if !has_underlay {
         return Ok(());
     }
     // A host without the log does not know which gateway forwards.

@@ -162,6 +162,11 @@ impl World {
         let has_just_restarted = |one: usize| {
             self.now < self.hosts[one].started + 3 * hold && !self.forwards(one, host.vlan())
         };
+        let has_arbiters = |one: usize| {
+            let leases = self.data_plane(one).and_then(|plane| plane.view.leases.as_ref());
+            leases.is_some_and(|leases| leases.assignments.current().has_arbiters())
+        };
+        let has_missed_last_assignment = |one| has_arbiters(one) && !has_arbiters(from);
         first([
             (
                 !forwarders().any(|one| self.knows(one, host)),
@@ -198,6 +203,10 @@ impl World {
             (
                 from == HOSTS - 1 && forwarders().any(|one| self.has_missed_absence(one, host)),
                 "the forwarder has not noticed that it was away, so MAC sync has no news",
+            ),
+            (
+                from == HOSTS - 1 && forwarders().any(has_missed_last_assignment),
+                "a host follows the static election, whose winner has to defer to a sibling that kept its lease",
             ),
             (
                 from == HOSTS - 1
