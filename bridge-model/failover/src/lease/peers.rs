@@ -96,6 +96,11 @@ impl Peers {
         self.0.get(&member)
     }
 
+    /// Returns a member unless it has restarted since `assignment`. The new process has held nothing under it.
+    pub(super) fn admitted_by(&self, assignment: &Assignment, member: NodeId) -> Option<&Peer> {
+        self.get(member).filter(|peer| assignment.admits(member, peer.incarnation))
+    }
+
     /// Records a heartbeat and returns its freshness.
     pub(super) fn receive(
         &mut self,

@@ -64,8 +64,8 @@ impl Holder {
         }
         if group.pair.designated != self.me {
             let from = group.pair.designated;
-            let last_sign =
-                evidence.peers.get(from)?.held(assignments.generation(), group.segment)?;
+            let peer = evidence.peers.admitted_by(assignments.current(), from)?;
+            let last_sign = peer.held(assignments.generation(), group.segment)?;
             return Some(Succession {
                 from,
                 silence: now.saturating_sub(last_sign),
@@ -92,7 +92,7 @@ impl Holder {
         let others =
             group.previous.into_iter().flat_map(DfPair::holders).filter(|host| *host != self.me);
         let sign = |from: NodeId| {
-            let peer = evidence.peers.get(from)?;
+            let peer = evidence.peers.admitted_by(old, from)?;
             let last_sign = peer.held(old.generation, segment)?;
             let had_failed =
                 self.is_fenced(evidence, old, from) || peer.gave_up(old.generation, segment);

@@ -226,6 +226,20 @@ fn reassignment_from_a_host_without_a_trunk_counts_as_failover() {
 }
 
 #[test]
+fn host_that_has_restarted_is_no_predecessor() {
+    let mut member = Member::new(2, 1);
+    let heartbeat = Heartbeat { incarnation: Incarnation(2), ..member.heartbeat(1) };
+    member.event(Event::Received(vec![heartbeat]));
+    assert_eq!(member.node.succession(member.now, VlanGroupId(0)), None);
+
+    let mut next = first_assignment(2);
+    next.segments.insert(segment(), DfTable::new([(vid(10), line(2, 1))]).unwrap());
+    member.event(Event::Committed(Arc::new(Assignments::new(next, Some(first_assignment(1))))));
+    member.event(Event::Applied(Generation(2)));
+    assert_eq!(member.node.succession(member.now, VlanGroupId(0)), None);
+}
+
+#[test]
 fn gap_counts_from_before_a_stall_although_the_host_is_heard_again() {
     let mut member = Member::new(2, 1);
     for stall in [25 * MS, MS] {
