@@ -48,8 +48,7 @@ use bridge_model::topology::Topology;
 use bridge_model::types::Name;
 use cluster_mac_sync::Registry;
 use cluster_raft::node::{NodeStatus, Proposed, Timing, Wall};
-use failover::comparison::PeerReport;
-use failover::coverage::{Coverage, Sightings, TrunkReports};
+use failover::coverage::Coverage;
 use proto::failure::Failure;
 use proto::v1;
 use proto::v1::ErrorReason;
@@ -62,7 +61,7 @@ pub(crate) use self::coverage::gather_evidence;
 pub use self::directory::has_store;
 pub use self::keys::HeartbeatKey;
 use self::membership::{admin, join};
-pub use self::report::{ReceivedReport, Report, SILENCE};
+pub use self::report::{Forwarding, ReceivedReport, Report, SILENCE};
 use self::request::SupervisorRequest;
 pub(crate) use self::runtime::relay::max_relayed_role;
 use self::runtime::supervisor;
@@ -242,14 +241,9 @@ impl Cluster {
         self.shared.set_report(report);
     }
 
-    /// Sets [`Report::sightings`], [`Report::trunks`] and [`Report::peers`].
-    pub fn report_sightings(
-        &self,
-        sightings: Sightings,
-        trunks: TrunkReports,
-        peers: Option<Arc<PeerReport>>,
-    ) {
-        self.shared.set_sightings(sightings, trunks, peers);
+    /// Sets the fields of the [`Report`] that describe the data plane.
+    pub fn report_forwarding(&self, forwarding: Forwarding) {
+        self.shared.set_forwarding(forwarding);
     }
 
     /// This member's latest verdicts on the VLANs.

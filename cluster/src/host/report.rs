@@ -62,10 +62,23 @@ pub struct Report {
     pub has_controller_problem: bool,
     /// Whether the `refused` revision affects none of the host's trunks and linked VLANs.
     pub runs_all_vlans: bool,
-    /// Whether VLANs have moved, and the host has yet to send their first announcements.
+    /// Whether VLANs move, and the host has yet to send their first announcements. Filled in by this crate.
     pub is_announcing: bool,
     /// The gateway bridges on which the host would not take over any VLAN.
     pub resigned: BTreeSet<Name>,
+}
+
+/// The fields of a [`Report`] that are sampled together from the data plane.
+#[derive(Clone, Debug, Default)]
+pub struct Forwarding {
+    /// See [`Report::sightings`].
+    pub sightings: Sightings,
+    /// See [`Report::trunks`].
+    pub trunks: TrunkReports,
+    /// See [`Report::peers`].
+    pub peers: Option<Arc<PeerReport>>,
+    /// See [`Report::is_announcing`].
+    pub is_announcing: bool,
 }
 
 impl Report {

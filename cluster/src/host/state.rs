@@ -18,8 +18,7 @@ use cluster_raft::node::{NearlyFull, Node, NodeStatus, StateAt};
 use cluster_raft::store::Identity;
 use cluster_security::clients::Clients;
 use cluster_security::reload::Material;
-use failover::comparison::PeerReport;
-use failover::coverage::{Coverage, Sightings, TrunkReports};
+use failover::coverage::Coverage;
 use failover::member::Failed;
 use failover::paths::notice::Secret;
 use parking_lot::Mutex;
@@ -31,7 +30,7 @@ use super::disk::{self, Disk};
 use super::gossip::Gossip;
 use super::keys::Trust;
 use super::time::Time;
-use super::{Options, Report};
+use super::{Forwarding, Options, Report};
 use crate::leases::HeartbeatThread;
 use crate::transport::relay::Answerer;
 
@@ -77,8 +76,7 @@ pub(crate) struct Shared {
     /// Notified when there may be updates for the FDB.
     pub(crate) mac_effects: watch::Sender<u64>,
     report: Mutex<Report>,
-    /// See [`Report::sightings`], [`Report::trunks`] and [`Report::peers`].
-    sightings: Mutex<(Sightings, TrunkReports, Option<Arc<PeerReport>>)>,
+    forwarding: Mutex<Forwarding>,
     pub(crate) coverage: Mutex<Arc<Coverage>>,
     /// See [`Report::failed`].
     failed: Mutex<(Generation, Failed)>,
@@ -131,7 +129,7 @@ impl Shared {
             mac_effects: watch::Sender::new(0),
             failed: Mutex::default(),
             notice_secret: OnceLock::new(),
-            sightings: Mutex::default(),
+            forwarding: Mutex::default(),
             coverage: Mutex::default(),
             report: Mutex::new(Report { version: options.version.clone(), ..Report::default() }),
             report_updates: watch::Sender::new(0),

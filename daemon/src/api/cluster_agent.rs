@@ -21,7 +21,6 @@ use cluster::host::{Cluster, FaultKind, HeartbeatKey, ReceivedReport, Report, SI
 use failover::Vids;
 use failover::claims::Setting;
 use failover::gateway::Event;
-use failover::gateway::Gateway;
 use failover::member::Overview;
 use failover::paths::{Health, Path, PathView};
 use failover::spof::lost_arbiters;
@@ -326,7 +325,6 @@ impl Agent {
             programmed: *programmed.borrow(),
             refused,
             runs_all_vlans,
-            is_announcing: self.leases.with_gateway(Gateway::is_announcing),
             resigned: self.leases.with_gateway(|gateway| gateway.claims().resigned()),
             applied,
             forwarded: Some(forwarded),

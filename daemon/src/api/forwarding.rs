@@ -9,11 +9,12 @@ use std::time::Duration;
 use bridge_model::compile::PeerTable;
 use bridge_model::topology::LinkKey;
 use bridge_model::types::{InterfaceId, Name};
-use cluster::host::Cluster;
+use cluster::host::{Cluster, Forwarding};
 use failover::Host;
 use failover::Vids;
 use failover::comparison::{Comparison, Findings, Outcome, Sample};
 use failover::coverage::{Coverage, DataPlane, FRESH, Sightings};
+use failover::gateway::Gateway;
 use failover::probing::Continuity;
 use failover::readiness::{Examiner, HostLinks};
 use failover::trunk_hosts;
@@ -75,7 +76,15 @@ impl Sampler {
             plane.mark_stale_vnis(&self.stale, &mut trunks);
             plane.mark_peers(&findings, &mut trunks);
             self.findings = Arc::new(findings);
-            cluster.report_sightings(sightings(cluster, shared, keeper, &own), trunks, report);
+            let sightings = sightings(cluster, shared, keeper, &own);
+            // Read after the trunks, so that no drain sees VLANs open before it sees their announcements pending.
+            let is_announcing = keeper.with_gateway(Gateway::is_announcing);
+            cluster.report_forwarding(Forwarding {
+                sightings,
+                trunks,
+                peers: report,
+                is_announcing,
+            });
         });
     }
 

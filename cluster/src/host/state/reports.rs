@@ -1,25 +1,22 @@
 //! This member's own report, and the reports that it receives from other members.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use bridge_model::assignment::Generation;
 use bridge_model::replicated::{LogVersion, Member, NodeId};
-use failover::comparison::PeerReport;
-use failover::coverage::{Sightings, TrunkReports};
 use failover::member::Failed;
 use proto::cluster::Roster;
 
 use super::Shared;
-use crate::host::{FaultKind, ReceivedReport, Report};
+use crate::host::{FaultKind, Forwarding, ReceivedReport, Report};
 
 impl Shared {
     pub(crate) fn set_report(&self, report: Report) {
         let before = std::mem::replace(&mut *self.report.lock(), report.clone());
-        // Report a change of the forwarded VLAN count, the takeovers, the resignations or the announcing at once,
-        // because a drain or drill may be waiting for it.
-        if (before.forwarded, before.takeovers, before.resigned, before.is_announcing)
-            != (report.forwarded, report.takeovers, report.resigned, report.is_announcing)
+        // Report a change of the forwarded VLAN count, the takeovers or the resignations at once, because a drain or
+        // drill may be waiting for it.
+        if (before.forwarded, before.takeovers, before.resigned)
+            != (report.forwarded, report.takeovers, report.resigned)
         {
             self.announce();
         }
@@ -30,15 +27,10 @@ impl Shared {
         }
     }
 
-    pub(crate) fn set_sightings(
-        &self,
-        sightings: Sightings,
-        trunks: TrunkReports,
-        peers: Option<Arc<PeerReport>>,
-    ) {
-        let mut kept = self.sightings.lock();
-        let has_changed = kept.1 != trunks;
-        *kept = (sightings, trunks, peers);
+    pub(crate) fn set_forwarding(&self, new: Forwarding) {
+        let mut kept = self.forwarding.lock();
+        let has_changed = (&kept.trunks, kept.is_announcing) != (&new.trunks, new.is_announcing);
+        *kept = new;
         drop(kept);
         if has_changed {
             self.announce();
@@ -59,7 +51,8 @@ impl Shared {
         }
         report.failed = self.failed.lock().clone();
         report.notice_secret = self.notice_secret.get().copied();
-        let (sightings, trunks, peers) = self.sightings.lock().clone();
+        let Forwarding { sightings, trunks, peers, is_announcing } = self.forwarding.lock().clone();
+        report.is_announcing = is_announcing;
         (report.sightings, report.trunks, report.peers) = (sightings, Some(trunks), peers);
         report.log_version = LogVersion::NEWEST;
         report.storage = self.storage_fault();
