@@ -51,9 +51,9 @@ class Gateway:
         """A file of this node."""
         return os.path.join(self.folder, name)
 
-    def rewrite_node_file(self):
+    def rewrite_node_file(self, extra=""):
         """The node file again, after a path was changed."""
-        self.write_node_file(self._interfaces)
+        self.write_node_file(self._interfaces, extra)
 
     def write_node_file(self, interfaces, extra=""):
         """The node file a user would write: names, kinds, and where things are."""

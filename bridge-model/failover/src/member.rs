@@ -55,6 +55,8 @@ pub enum Order {
     Lags(Vec<SharedLag>),
     /// This host's readiness to forward.
     Readiness(Readiness),
+    /// Whether this host has yet to send the first announcements for VIDs that move to it.
+    Announcing(bool),
     /// Whether this member has been without a Raft leader for longer than an election.
     Leaderless(bool),
     /// Send these frame digests to these new forwarders.
@@ -319,6 +321,9 @@ impl Member {
             Order::Readiness(readiness) => {
                 self.known.readiness = readiness;
                 self.drive_leases(now, lease::Event::Readiness(readiness));
+            }
+            Order::Announcing(is_announcing) => {
+                self.drive_leases(now, lease::Event::Announcing(is_announcing));
             }
             Order::Leaderless(is_leaderless) => self.known.is_leaderless = is_leaderless,
             Order::Drill(segment) => {

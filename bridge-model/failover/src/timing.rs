@@ -299,9 +299,14 @@ impl Timing {
         ms(200) + self.slack * 2
     }
 
-    /// Switchover: how long the old forwarder relays what it still receives, and so the longest that SIGTERM waits.
+    /// Switchover: how long the old forwarder relays what it still receives, and how long SIGTERM waits for a successor.
     pub fn switchover_relay(&self) -> Duration {
         ms(2000) + self.slack * 4
+    }
+
+    /// Switchover: how long the relay lasts at most, while a new forwarder sends its first announcements.
+    pub fn longest_relay(&self) -> Duration {
+        ms(30_000) + self.slack * 4
     }
 
     /// Switchover: how long a digest waits before it counts, because it may refer to a frame that this host is about to

@@ -11,6 +11,7 @@ use std::time::Duration;
 use bridge_model::types::Name;
 
 use super::{Action, Gateway, Host};
+use crate::member::Order;
 use crate::rounds::{Round, RoundId, Schedule, Scope};
 use crate::timing::Timing;
 use crate::vids::{self, Vids};
@@ -63,6 +64,8 @@ pub(super) struct Announcements {
     /// When the last first round after a move had been sent.
     pub(super) sent_at: Duration,
     watch: Option<Watch>,
+    /// What the heartbeats say about [`Gateway::is_announcing`].
+    is_reported: bool,
 }
 
 impl Announcements {
@@ -114,12 +117,29 @@ impl Gateway {
         vids::without(&self.forwarded(), &self.announcements.unannounced)
     }
 
-    /// Whether VIDs have moved, and the first round of their announcements has not been sent in full.
+    /// Whether VIDs have moved or are moving here, and the first round of their announcements has not been sent in full.
     pub fn is_announcing(&self) -> bool {
-        let Announcements { series, unannounced, .. } = &self.announcements;
-        let mut opened = self.forwarded();
-        vids::keep(&mut opened, unannounced);
-        !opened.is_empty() || series.iter().any(|series| series.is_before(1))
+        self.has_unsent_round() || self.incoming().is_some_and(|vids| self.any_unannounced(vids))
+    }
+
+    /// Whether VIDs have opened or closed, and their first round has not been sent in full.
+    pub(super) fn has_unsent_round(&self) -> bool {
+        self.announcements.series.iter().any(|series| series.is_before(1))
+            || self.any_unannounced(&self.forwarded())
+    }
+
+    fn any_unannounced(&self, all: &Vids) -> bool {
+        let mut found = self.announcements.unannounced.clone();
+        vids::keep(&mut found, all);
+        !found.is_empty()
+    }
+
+    /// Keeps the heartbeats' flag up to date, for the old forwarders.
+    pub(super) fn report_announcing(&mut self) {
+        let is_announcing = self.is_announcing();
+        if std::mem::replace(&mut self.announcements.is_reported, is_announcing) != is_announcing {
+            self.send_order(Order::Announcing(is_announcing));
+        }
     }
 
     /// Records that frames of these VIDs have not passed between this host and the switch for a while.

@@ -369,6 +369,8 @@ impl Gateway {
         self.rows.retain(|older, _| *older >= tables);
         self.set_deadlines(now);
         self.claims.retire_tables();
+        // An old forwarder that hears of the applied generation must not take its announcements for sent.
+        self.report_announcing();
         // Store the restart marker before reporting the generation as applied, because a backup is assigned as soon as
         // this host claims the generation.
         if let Some(leases) = leases.filter(|_| !self.is_marker_due) {
@@ -498,7 +500,8 @@ impl Gateway {
         // After a conflict, the switch may have learned MACs on the other forwarder's trunk.
         let regained = self.claims.take_regained();
         self.note_closed(&regained);
-        self.needs_compile |= self.switchover.take_if(|switchover| now >= switchover.end).is_some();
+        self.end_switchover(now);
+        self.report_announcing();
         if std::mem::take(&mut self.needs_compile) {
             self.begin_watch(now);
             self.waiting_since = Some(now);

@@ -20,16 +20,20 @@ use super::Gateway;
 use crate::lease::Readiness;
 use crate::member::Order;
 use crate::switchover::{Switch, Unforwarded};
+use crate::timing::Timing;
 use crate::vids::{self, Vids};
 
 /// A planned switchover: the VIDs that the current assignment moves away from hosts that still work.
 #[derive(Debug)]
 pub(super) struct Switchover {
     vids: Vids,
+    /// Those of `vids` that move to this host.
+    incoming: Vids,
     old_forwarders: BTreeSet<NodeId>,
     new_forwarders: BTreeSet<NodeId>,
     begin: Duration,
-    pub(super) end: Duration,
+    /// Until when the old forwarders relay.
+    relays_until: Duration,
     /// When all new forwarders were first known to keep copies of BUM frames.
     copying_since: Option<Duration>,
 }
@@ -69,14 +73,52 @@ impl Gateway {
             new_forwarders.extend(old.map(|_| new));
             old.is_some()
         });
-        let takes_part = |me| old_forwarders.contains(&me) || new_forwarders.contains(&me);
-        let mut end = now + self.timing().switchover_relay();
-        if !self.me().is_some_and(takes_part) {
-            end += self.timing().copy_lifetime();
+        let me = self.me();
+        let mut incoming = vids::of_groups(assignments, |_, it| Some(it.pair.designated) == me);
+        vids::keep(&mut incoming, &vids);
+        (!vids.is_empty()).then(|| Switchover {
+            vids,
+            incoming,
+            old_forwarders,
+            new_forwarders,
+            begin: now,
+            relays_until: now + self.timing().switchover_relay(),
+            copying_since: None,
+        })
+    }
+
+    /// Ends the switchover once the old forwarders have no more to relay.
+    pub(super) fn end_switchover(&mut self, now: Duration) {
+        let (me, timing, is_awaited) = (self.me(), self.timing(), self.awaits_announcements(now));
+        let Some(one) = &mut self.switchover else { return };
+        if is_awaited {
+            one.relays_until = one.relays_until.max(now + Timing::REVIEW);
         }
-        let (begin, copying_since) = (now, None);
-        let new = Switchover { vids, old_forwarders, new_forwarders, begin, end, copying_since };
-        (!new.vids.is_empty()).then_some(new)
+        let takes_part = |me| one.old_forwarders.contains(&me) || one.new_forwarders.contains(&me);
+        let linger =
+            if me.is_some_and(takes_part) { Duration::ZERO } else { timing.copy_lifetime() };
+        if now >= one.relays_until + linger {
+            (self.switchover, self.needs_compile) = (None, true);
+        }
+    }
+
+    /// Whether switches or VTEPs may still send to an old forwarder, because another host has yet to tell them.
+    fn awaits_announcements(&self, now: Duration) -> bool {
+        let is_announcing = |host: &NodeId| {
+            let seen = self.overview.view.get(host).filter(|_| Some(*host) != self.me());
+            seen.is_some_and(|seen| seen.is_alive && seen.flags.announcing)
+        };
+        self.switchover.as_ref().is_some_and(|one| {
+            now < one.begin + self.timing().longest_relay()
+                && one.new_forwarders.iter().any(is_announcing)
+                && !self.has_participant_failed()
+        })
+    }
+
+    /// The VIDs that a switchover has just brought to this host. Claims may keep them closed for any time.
+    pub(super) fn incoming(&self) -> Option<&Vids> {
+        let is_new = |one: &&Switchover| self.now < one.begin + self.timing().switchover_relay();
+        self.switchover.as_ref().filter(is_new).map(|one| &one.incoming)
     }
 
     /// Whether an old or new forwarder of the switchover is fenced or has lost its trunk.
@@ -242,7 +284,8 @@ impl Gateway {
         }
     }
 
-    /// Asks other hosts to take over, and lets the process exit once they have. Repeat it until then.
+    /// Asks other hosts to take over, and lets the process exit once they have, and have announced it. Repeat it until
+    /// then.
     #[must_use]
     pub fn stop(&mut self, now: Duration) -> Option<Exit> {
         self.now = now;
@@ -250,13 +293,15 @@ impl Gateway {
         let (timing, forwards) = (self.timing(), self.forwards_with_backup(now));
         let first = Stopping { deadline: now + timing.switchover_relay(), linger: Duration::ZERO };
         let Stopping { deadline, linger } = self.stopping.unwrap_or(first);
-        if forwards && now < deadline {
+        let relays = self.own_switchover().is_some() && self.awaits_announcements(now);
+        if forwards && now < deadline || relays {
             self.stopping = Some(Stopping { deadline, linger: timing.switchover_complete() });
             return None;
         }
         let complete =
             self.own_switchover().map_or(now, |one| one.begin + timing.switchover_complete());
-        let after = complete.max(now + linger).min(deadline).saturating_sub(now);
+        let after =
+            if forwards { Duration::ZERO } else { linger.max(complete.saturating_sub(now)) };
         Some(Exit { after, is_handed_over: !forwards })
     }
 

@@ -118,7 +118,7 @@ impl Gateway {
 
     /// Reports the takeovers whose first announcements have been sent.
     pub(super) fn report_takeovers(&mut self) {
-        if self.taken_over.is_empty() || self.is_announcing() {
+        if self.taken_over.is_empty() || self.has_unsent_round() {
             return;
         }
         for (mut takeover, since) in self.taken_over.drain(..) {

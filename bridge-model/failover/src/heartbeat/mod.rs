@@ -112,10 +112,13 @@ pub struct Flags {
     /// The sender cannot follow the log, so it would not learn of a new assignment. Releases before 0.3.0 ignore this
     /// flag.
     pub detached: bool,
+    /// The sender has yet to send the first announcements for VIDs that move to it. Releases before 0.6.0 ignore this
+    /// flag.
+    pub announcing: bool,
 }
 
 impl Flags {
-    fn fields(&mut self) -> [&mut bool; 6] {
+    fn fields(&mut self) -> [&mut bool; 7] {
         [
             &mut self.asks,
             &mut self.released,
@@ -123,6 +126,7 @@ impl Flags {
             &mut self.draining,
             &mut self.hears,
             &mut self.detached,
+            &mut self.announcing,
         ]
     }
 

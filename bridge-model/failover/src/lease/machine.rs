@@ -39,6 +39,8 @@ pub enum Event {
     Readiness(Readiness),
     /// Whether this member is unable to follow the log.
     Detached(bool),
+    /// See [`Flags::announcing`].
+    Announcing(bool),
     /// The deadline has passed without any other event.
     Tick,
 }
@@ -93,6 +95,7 @@ pub struct LeaseMachine {
     contacts: BTreeSet<NodeId>,
     readiness: Readiness,
     is_detached: bool,
+    is_announcing: bool,
     /// Since when this member has been detached while others know a newer assignment.
     behind_since: Option<Duration>,
     lags: Vec<SharedLag>,
@@ -125,6 +128,7 @@ impl LeaseMachine {
             contacts: BTreeSet::new(),
             readiness: Readiness::Starting,
             is_detached: false,
+            is_announcing: false,
             behind_since: None,
             lags: Vec::new(),
             sequences: BTreeMap::new(),
@@ -391,6 +395,7 @@ impl LeaseMachine {
             Event::Lags(lags) => self.lags = lags,
             Event::Readiness(readiness) => self.readiness = readiness,
             Event::Detached(is_detached) => self.is_detached = is_detached,
+            Event::Announcing(is_announcing) => self.is_announcing = is_announcing,
             Event::Tick => {}
         }
         Vec::new()
@@ -505,6 +510,7 @@ impl LeaseMachine {
             draining: self.readiness == Readiness::Draining,
             hears: self.hears_since.is_some(),
             detached: self.is_detached,
+            announcing: self.is_announcing,
         }
     }
 

@@ -67,7 +67,14 @@ impl Rebalancer {
         if self.generation != Some(current.generation) {
             self.follow(now, state, current);
         }
-        if now < self.not_before {
+        // The old forwarder relays for as long as the new one announces.
+        let is_relaying = !self.pending.is_empty()
+            && overview.view.values().any(|one| one.is_alive && one.flags.announcing);
+        if is_relaying {
+            self.deadline =
+                self.deadline.max(now + Timing::of(current.failover).rebalance_timeout());
+        }
+        if now < self.not_before || is_relaying {
             Step::Wait
         } else if self.pending.is_empty() || now >= self.deadline {
             Step::Finish

@@ -203,6 +203,21 @@ fn r7_hosts_swap_vlans_in_two_switchovers_that_do_not_overlap() {
 }
 
 #[test]
+fn r7_step_waits_for_as_long_as_a_gateway_announces() {
+    let mut cluster = Cluster::new("lease", &["", ""], 60);
+    cluster.drain_and_undrain(&[1]);
+    let mut rebalancer = Rebalancer::new(cluster.plan().moves);
+    let mut step = |seconds, is_announcing| {
+        cluster.overview.view.get_mut(&NodeId(2)).unwrap().flags.announcing = is_announcing;
+        rebalancer.handle(Duration::from_secs(seconds), &cluster.state, &cluster.overview)
+    };
+    assert!(matches!(
+        [step(0, true), step(25, true), step(26, false)],
+        [Step::Wait, Step::Wait, Step::Propose(_)]
+    ));
+}
+
+#[test]
 fn r7_first_step_waits_for_the_relay_only_after_a_switchover() {
     let relay = Timing::default().switchover_relay();
     let mut pair = Cluster::new("lease", &["", ""], 60);

@@ -50,7 +50,7 @@ prop_compose! {
 prop_compose! {
     fn any_heartbeat()(
         numbers in any::<[u64; 8]>(),
-        flags in any::<[bool; 6]>(),
+        flags in any::<[bool; 7]>(),
         versions in any::<[u32; 2]>(),
         ack in proptest::option::of(any_ack()),
         fences in vec(any::<(u64, u64)>(), 0..=32),
@@ -60,7 +60,7 @@ prop_compose! {
         lags in vec(any::<(u32, u32, u8)>(), 0..=9),
     ) -> Heartbeat {
         let [from, to, incarnation, sequence, stamp, committed, claimed, floor] = numbers;
-        let [asks, released, ready, draining, hears, detached] = flags;
+        let [asks, released, ready, draining, hears, detached, announcing] = flags;
         let lag = |(lag, partner, links)| SharedLag { lag, partner, links };
         let fence = |(member, generation)| Fence { member: NodeId(member), generation: Generation(generation) };
         Heartbeat {
@@ -72,7 +72,7 @@ prop_compose! {
             committed: Generation(committed),
             claimed: Generation(claimed),
             floor: Generation(floor),
-            flags: Flags { asks, released, ready, draining, hears, detached },
+            flags: Flags { asks, released, ready, draining, hears, detached, announcing },
             version: versions[0],
             seen: versions[1],
             ack,
