@@ -42,20 +42,20 @@ def run(report: Report) -> None:
         daemon, stalls, sent = pair.gateways[holder].daemon, timers.Stalls(), set()
         daemon.send_signal(signal.SIGTERM)
         # Each VM gets one frame at most, so no repair of a stray can hide a stale entry.
-        after_exit = 40
-        while after_exit and len(sent) < _VMS:
+        while daemon.poll() is None and len(sent) < _VMS:
             number = len(sent) + 1
             server.send(0, vms.mac(number * 7919 % _VMS), number)
             sent.add(number)
-            after_exit -= daemon.poll() is not None
             time.sleep(_PAUSE_SECONDS)
+        log = next(pair.gateways[name] for name in GATEWAYS if name != holder).log(50)
+        report.check("the daemon stays until its successor has announced", f"took over from {holder}" in log, log)
 
         def arrived() -> list[int]:
             numbers = (int.from_bytes(frame.payload, "big") for frame in vms.port.recorder.since())
             return [number for number in numbers if number in sent]
 
         wait_until(lambda: set(arrived()) == sent, 3)
-        report.check("the daemon ends in order", daemon.poll() == 0, daemon.poll())
+        report.check("it then ends in order", daemon.poll() == 0, daemon.poll())
         report.check("no frame arrives twice", len(arrived()) == len(set(arrived())))
         lost = sorted(sent - set(arrived()))
-        timers.check_lossless(report, "from the signal until 2 s after the exit", len(lost), stalls.seconds(), lost)
+        timers.check_lossless(report, "from the signal to the exit", len(lost), stalls.seconds(), lost)

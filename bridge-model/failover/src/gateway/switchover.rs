@@ -106,7 +106,10 @@ impl Gateway {
     fn awaits_announcements(&self, now: Duration) -> bool {
         let is_announcing = |host: &NodeId| {
             let seen = self.overview.view.get(host).filter(|_| Some(*host) != self.me());
-            seen.is_some_and(|seen| seen.is_alive && seen.flags.announcing)
+            // Until a host runs the assignment, its flag may be older than that.
+            seen.is_some_and(|seen| {
+                seen.is_alive && (seen.flags.announcing || Some(seen.claimed) < self.generation())
+            })
         };
         self.switchover.as_ref().is_some_and(|one| {
             now < one.begin + self.timing().longest_relay()

@@ -15,7 +15,10 @@ fn durations(host: &str, announces_for: u32) -> (u32, Option<u32>) {
     let (mut bench, mut lasts, mut exit) = (switching(host), 0, None);
     for tenths in 0..400 {
         let (now, mut overview) = (NOW + Duration::from_millis(100) * tenths, healthy_overview());
-        overview.view.get_mut(&THERE).unwrap().flags.announcing = tenths < announces_for;
+        let successor = overview.view.get_mut(&THERE).unwrap();
+        // Its first heartbeat is older than the assignment.
+        successor.claimed = Generation(if tenths == 0 { 6 } else { 7 });
+        successor.flags.announcing = (1..announces_for).contains(&tenths);
         bench.report(Report::Overview(Arc::new(overview)));
         bench.control(now, Step::Poll);
         lasts += u32::from(bench.gateway.switchover.is_some());
