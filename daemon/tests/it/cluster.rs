@@ -122,8 +122,8 @@ fn start_cluster(site: &str, tunnelling: bool) -> [Host; 3] {
     b.join(a.token(v1::MemberRole::Gateway));
     c.join(a.token(v1::MemberRole::Gateway));
     wait_for("three voters", || {
-        let members = a.client.members().members;
-        (members.iter().filter(|member| member.voter).count() == 3).then_some(())
+        let has_all = |host: &Host| host.client.members().members.iter().all(|one| one.voter);
+        hosts.iter().all(has_all).then_some(())
     });
     let revision = a.client.status().revision;
     for host in &hosts {

@@ -127,6 +127,7 @@ pub struct NodeStatus {
     pub term: u64,
     /// The leader, as far as this node knows.
     pub leader: Option<NodeId>,
+    /// The voters, without those that a change under way adds.
     pub voters: BTreeSet<NodeId>,
     /// Index of the newest log entry.
     pub last_index: u64,

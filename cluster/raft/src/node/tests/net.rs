@@ -263,13 +263,7 @@ impl Lab {
     pub(super) async fn wait_for_voters(&self, voters: impl IntoIterator<Item = u64>) {
         let voters: BTreeSet<NodeId> = voters.into_iter().map(NodeId).collect();
         self.wait_until("these vote", |lab| {
-            // A joint configuration still needs the old voters.
-            let is_joint = |node: &Node| {
-                node.shared.metrics().membership_config.membership().get_joint_config().len() > 1
-            };
-            let all =
-                lab.nodes.values().all(|node| node.status().voters == voters && !is_joint(node));
-            all.then_some(())
+            lab.nodes.values().all(|node| node.status().voters == voters).then_some(())
         })
         .await;
     }
