@@ -298,10 +298,10 @@ impl DataPlane {
         }
     }
 
-    /// Whether this host knows of no other that serves its MLAG and has a tunnel that is up.
+    /// Whether this host knows of no other that serves its MLAG and has a tunnel that is up, or awaits the assignment.
     pub(crate) fn lacks_mlag_sibling(&self) -> bool {
         let is_down = |host: &usize| self.view.peers_down.contains(&site::name(*host));
-        self.workers.serving.iter().all(is_down)
+        self.workers.serving.iter().all(is_down) || self.view.leases == Some(Leases::none())
     }
 
     fn stop(&mut self, io: &mut Io<'_>) {
