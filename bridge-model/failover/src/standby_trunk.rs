@@ -10,9 +10,6 @@ use std::time::Duration;
 use crate::announce::MacSide;
 use crate::gateway::Gap;
 
-/// How far apart the overlay's and the trunk's copy of a frame may arrive.
-const COPY_SKEW: Duration = Duration::from_millis(100);
-
 /// What the new forwarder does about a MAC before its first announcements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Correction {
@@ -32,9 +29,10 @@ pub struct StandbySighting {
 }
 
 impl StandbySighting {
-    /// Whether the old forwarder may not have seen the frame, if the VLAN has not been forwarded for `gap`.
-    pub fn is_unreported(self, gap: Duration) -> bool {
-        self.on_trunk <= gap && self.in_bridge.is_none_or(|ago| ago > self.on_trunk + COPY_SKEW)
+    /// Whether the old forwarder may not have seen the frame.
+    pub fn is_unreported(self, now: Duration, gap: &Gap) -> bool {
+        self.on_trunk <= now.saturating_sub(gap.began)
+            && self.in_bridge.is_none_or(|ago| ago > self.on_trunk + gap.copy_skew)
     }
 
     /// Returns the correction at a takeover after `gap`, for a MAC that this host believes to be on `side`.
@@ -46,7 +44,7 @@ impl StandbySighting {
             MacSide::SiblingVm | MacSide::Uncertain => Correction::Forget,
             MacSide::Vlan(_) => return None,
         };
-        self.is_unreported(now.saturating_sub(gap.began)).then_some(correction)
+        self.is_unreported(now, gap).then_some(correction)
     }
 }
 
@@ -65,7 +63,7 @@ mod tests {
     ) -> Option<Correction> {
         let ms = Duration::from_millis;
         let (gateway, vids) = ("gw".parse().unwrap(), VlanSet::default());
-        let gap = Gap { gateway, vids, began: ms(9000), is_of_trunk };
+        let gap = Gap { gateway, vids, began: ms(9000), is_of_trunk, copy_skew: ms(100) };
         StandbySighting { on_trunk: ms(on_trunk), in_bridge: in_bridge.map(ms) }.correction(
             ms(10_000),
             &gap,

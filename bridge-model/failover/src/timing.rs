@@ -251,6 +251,11 @@ impl Timing {
     /// How long a stale entry may last: twice the usual ageing time of a switch.
     pub const STALE_ENTRY: Duration = ms(600_000);
 
+    /// How much later than the overlay's copy of a frame a standby trunk may hear it. A switchover's replay is that late.
+    pub fn copy_skew(&self) -> Duration {
+        ms(100) + self.slack
+    }
+
     /// The interval at which a gateway reports its stray frames.
     pub const STRAY_REPORT: Duration = ms(100);
 

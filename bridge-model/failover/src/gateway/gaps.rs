@@ -22,6 +22,8 @@ pub struct Gap {
     pub began: Duration,
     /// Whether only the old forwarder's trunk had failed, so that a copy of all that it flooded came by the overlay.
     pub is_of_trunk: bool,
+    /// See [`Timing::copy_skew`](crate::Timing::copy_skew).
+    pub copy_skew: Duration,
 }
 
 /// When each VID was last claimed as forwarded, by this host or a sibling. A sibling is named if it was entitled to it.
@@ -57,11 +59,16 @@ impl Gateway {
         split.collect()
     }
 
+    pub(super) fn gap(&self, gateway: Name, vids: VlanSet, began: Duration) -> Gap {
+        Gap { gateway, vids, began, is_of_trunk: false, copy_skew: self.timing().copy_skew() }
+    }
+
     /// Records the gaps of VIDs that have just opened.
     pub(super) fn note_gaps(&mut self, opened: &Vids) {
         for (began, _, found) in self.by_last_claim(opened) {
-            let gap = |(gateway, vids)| (Gap { gateway, vids, began, is_of_trunk: false }, began);
-            self.gaps.extend(found.into_iter().map(gap));
+            for (gateway, vids) in found {
+                self.gaps.push((self.gap(gateway, vids, began), began));
+            }
         }
     }
 
@@ -74,7 +81,7 @@ impl Gateway {
             let vids = fault.withdrawn.intersection(open.get(gateway)?);
             let began = now.saturating_sub(fault.detection);
             let is_of_trunk = self.claims.underlay_lost(gateway, host).is_none();
-            Some((Gap { gateway: gateway.clone(), vids, began, is_of_trunk }, now))
+            Some((Gap { is_of_trunk, ..self.gap(gateway.clone(), vids, began) }, now))
         }));
         gaps.sort_by_key(|(gap, _)| (!gap.is_of_trunk, gap.began));
         // Without an underlay no overlay copy arrives, so frames count only once the old forwarder has surely stopped.

@@ -86,10 +86,8 @@ impl Gateway {
                 let began = now.saturating_sub(gap);
                 let is_of_trunk =
                     lost.is_some() && self.claims.underlay_lost(gateway, &from).is_none();
-                self.gaps.push((
-                    Gap { gateway: gateway.clone(), vids: vids.clone(), began, is_of_trunk },
-                    last_sign,
-                ));
+                let unreported = self.gap(gateway.clone(), vids.clone(), began);
+                self.gaps.push((Gap { is_of_trunk, ..unreported }, last_sign));
                 let takeover = Takeover { gateway: gateway.clone(), vids, from, had_failed, gap };
                 self.taken_over.push((takeover, now));
             }

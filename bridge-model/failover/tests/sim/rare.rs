@@ -1,10 +1,10 @@
 //! Seeds that have found a fault, or that reach a rare order of events. Every run of their class includes them.
 
 use crate::faults::Class::{
-    self, Alone, Degraded, Forming, Links, LostPeers, Port, PortAmidChanges, PortAndOther,
-    PortsAndOther, Rack, Retimed, Retired, Ring, RingThree, Shrinking, SilentUnderlay,
-    SilentUnderlayAndOther, Span, SpanThree, Storm, Switches, Switchover, TwoBoxesAndThree,
-    TwoDrains, WitnessDown, WrongDisk, WrongDiskAndOther,
+    self, AfterRepair, Alone, Degraded, Forming, Links, LostPeers, Port, PortAmidChanges,
+    PortAndOther, PortsAndOther, Rack, Retimed, Retired, Ring, RingThree, Shrinking,
+    SilentUnderlay, SilentUnderlayAndOther, Span, SpanThree, Storm, Switches, Switchover,
+    TwoBoxesAndThree, TwoDrains, WitnessDown, WrongDisk, WrongDiskAndOther,
 };
 
 /// The class, the seed, and the [dimensions](crate::dimensions) that the seed does not choose.
@@ -25,6 +25,7 @@ pub(crate) const RARE: &[(Class, u64, &str)] = &[
     (WitnessDown, 224, "timers=Default"),
     (WitnessDown, 82_204, "timers=Default"),
     (WitnessDown, 8_200_284, ""),
+    (AfterRepair, 8_400_041, ""),
     (Degraded, 2, "timers=Relaxed"),
     (Degraded, 14, "timers=Relaxed"),
     (Degraded, 42, "timers=Relaxed"),

@@ -144,9 +144,8 @@ fn take<'a>(
     });
     let heard = taken.into_iter().filter_map(
         |((TrunkSource { vids, mac, .. }, trunk, vid, gap), on_trunk)| {
-            let length = now.saturating_sub(gap.began);
             // Most sources are servers that spoke before the gap, so rule those out first.
-            StandbySighting { on_trunk, in_bridge: None }.is_unreported(length).then_some(())?;
+            StandbySighting { on_trunk, in_bridge: None }.is_unreported(now, gap).then_some(())?;
             let link = |inner_vid| {
                 site.topology.vlan_links.get(&LinkKey {
                     gateway_bridge: trunk.gateway_bridge.clone(),
@@ -163,7 +162,14 @@ fn take<'a>(
             let sighting =
                 StandbySighting { on_trunk, in_bridge: listener.in_bridge(now, fid, mac) };
             let mac = MacAddr::from_u64(mac).try_into().ok()?;
-            sighting.is_unreported(length).then_some(Heard { trunk, link, fid, mac, sighting, gap })
+            sighting.is_unreported(now, gap).then_some(Heard {
+                trunk,
+                link,
+                fid,
+                mac,
+                sighting,
+                gap,
+            })
         },
     );
     heard.collect()

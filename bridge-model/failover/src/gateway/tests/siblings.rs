@@ -226,7 +226,7 @@ fn r6_frames_heard_without_carrier_move_no_vm_while_the_old_forwarder_still_floo
         );
     }
     let (began, vids) = (NOW + second, VlanSet::all());
-    gateway.gaps.push((Gap { gateway: name("gw"), vids, began, is_of_trunk: false }, stopped));
+    gateway.gaps.push((gateway.gap(name("gw"), vids, began), stopped));
 
     assert_eq!(gateway.take_gaps(stopped)[0].began, dark);
 }
