@@ -205,6 +205,10 @@ impl World {
                 "the forwarder has not noticed that it was away, so MAC sync has no news",
             ),
             (
+                from == HOSTS - 1 && self.is_behind_a_removed_host(from, host),
+                "a removed gateway has forwarded its only frame, and nothing fences a host that is no member",
+            ),
+            (
                 from == HOSTS - 1 && forwarders().any(has_missed_last_assignment),
                 "a host follows the static election, whose winner has to defer to a sibling that kept its lease",
             ),

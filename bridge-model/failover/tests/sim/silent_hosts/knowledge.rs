@@ -147,6 +147,13 @@ impl World {
         host.location < HOSTS && self.cluster_of(host.location) != self.cluster_of(gateway)
     }
 
+    /// Whether the MAC table of `sender` has a silent host behind a host that has been removed from the cluster.
+    pub(crate) fn is_behind_a_removed_host(&self, sender: usize, host: &SilentHost) -> bool {
+        let entry = self.data_plane(sender).and_then(|plane| plane.locate(host.vlan(), host.mac));
+        let peer = entry.and_then(|at| Some(site::index_of(&at.port.peer()?.parse().ok()?)));
+        peer.is_some_and(|peer| peer < HOSTS && self.has(peer, &[Kind::Remove]))
+    }
+
     /// Whether the frame of a silent host has arrived twice in a tree. The check of loops judges if it may.
     pub(crate) fn has_looped(&self, host: &SilentHost) -> bool {
         self.plan.tree.is_some()

@@ -95,7 +95,11 @@ impl Watch {
         let event = plan.last_event(now);
         let is_late = |gap: &Gap| {
             // A pseudowire that returns before the tree has replaced it has to join again.
-            let rejoins = plan.layout == Layout::Span && gap.since < event;
+            // After a very short fault, the first frames that show the gap may follow the repair.
+            let is_short =
+                event < plan.last_event(event - 1) + 2 * INTERVAL && event > plan.faults[0].begin;
+            let seen_by = if is_short { event + INTERVAL } else { event };
+            let rejoins = plan.layout == Layout::Span && gap.since < seen_by;
             let join = if rejoins { plan.scaled(Bound::SpanningTree.ms()) } else { 0 };
             gap.until > event + plan.longest_gap(gap.since.min(event), now).max(join)
         };
