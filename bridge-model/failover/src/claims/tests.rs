@@ -476,6 +476,25 @@ fn forged_and_replayed_claims_neither_stop_a_forwarder_nor_delay_a_takeover() {
 }
 
 #[test]
+fn other_hosts_hear_of_the_end_of_a_suspended_adoption() {
+    let (mut net, mut site) = (Net::default(), site(&[1, 2, 3], 100, ""));
+    site.trunks.remove(&name("t3"));
+    net.start(1, site, Some(7));
+    net.set(1, Setting::Alone(true));
+    net.run(3);
+    net.change(1, |node| node.view.interfaces[0].link = Link::Down);
+    net.run(2);
+    assert!(!net.nodes[&1].claims.adopted().is_empty());
+
+    net.set(1, Setting::Alone(false));
+    let node = net.nodes.get_mut(&1).unwrap();
+    let sent = node.claims.poll(net.now + STEP, &node.facts, &[]);
+
+    let host = Destination::Underlay("10.0.0.3".parse().unwrap());
+    assert!(sent.iter().any(|one| one.to.contains(&host) && one.claim.adopted.is_empty()));
+}
+
+#[test]
 fn cl1_lap_returns_to_the_lasting_vlans_while_higher_ones_come_and_go() {
     let mut net = Net::pair("");
     net.recorded.clear();

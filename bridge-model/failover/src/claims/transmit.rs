@@ -103,6 +103,10 @@ impl Segment {
     pub(super) fn transmit(&mut self, context: &Context<'_>) -> Vec<Outgoing> {
         let (now, claim) = (context.now, self.claim(context));
         let transmitter = &mut self.transmitter;
+        // An adoption that is suspended ends without a change of the verdict.
+        if transmitter.last.as_ref().is_some_and(|(last, _)| last.adopted != claim.adopted) {
+            transmitter.inform_hosts();
+        }
         let unchanged = transmitter.last.as_ref().filter(|(last, _)| last.has_same_state(&claim));
         let since = unchanged.map(|(_, since)| *since);
         let is_retimed =
