@@ -100,7 +100,8 @@ pub(super) struct Uplink {
     lost_since: Option<Duration>,
     /// Since when the underlay has worked, and peers have had reason to send to this host.
     pub(super) overlay_since: Option<Duration>,
-    pub(super) lacked_carrier_at: Duration,
+    /// When the underlay last lacked carrier, or may have during a stall.
+    pub(super) doubted_carrier_at: Duration,
     pub(super) reach: Reach,
     /// When `reach` was last reported.
     checked: Duration,
@@ -137,7 +138,7 @@ impl Uplink {
             has_reached_peer: false,
             lost_since: None,
             overlay_since: Some(started),
-            lacked_carrier_at: started,
+            doubted_carrier_at: started,
             reach: Reach::Unknown,
             checked: started,
             silent_for: Duration::ZERO,
@@ -207,7 +208,7 @@ impl Gateway {
         let uplink = &mut self.uplink;
         uplink.lost_since = lost_since;
         if carrier == Link::Down {
-            uplink.lacked_carrier_at = now;
+            uplink.doubted_carrier_at = now;
         }
         uplink.overlay_since =
             (uplink.works() && is_answered).then(|| uplink.overlay_since.unwrap_or(now));

@@ -86,10 +86,10 @@ impl Gateway {
         gaps.sort_by_key(|(gap, _)| (!gap.is_of_trunk, gap.began));
         // Without an underlay no overlay copy arrives, so frames count only once the old forwarder has surely stopped.
         // Peers that do not answer are weaker evidence: the old forwarder's own silence may be the cause.
-        let Uplink { overlay_since, lacked_carrier_at, .. } = self.uplink;
+        let Uplink { overlay_since, doubted_carrier_at, .. } = self.uplink;
         let delay = self.claims.timing().claim_hold() / 2;
         let trusted = gaps.into_iter().map(|(gap, last_sign)| {
-            let with_carrier = lacked_carrier_at.min(last_sign + delay);
+            let with_carrier = doubted_carrier_at.min(last_sign + delay);
             let with_peers = overlay_since.unwrap_or(now).min(gap.began + delay);
             Gap {
                 began: gap.began.saturating_sub(UNREPORTED).max(with_carrier).max(with_peers),

@@ -210,25 +210,23 @@ fn r6_gap_begins_with_the_last_claim_of_a_sibling_that_dies_or_returns_without_t
 }
 
 #[test]
-fn r6_frames_heard_without_carrier_move_no_vm_while_the_old_forwarder_still_floods() {
-    let (mut gateway, second) = (Bench::leased().gateway, Duration::from_secs(1));
-    let (dark, stopped) = (NOW + second * 2, NOW + second * 4);
-    for (now, carrier) in [(dark, Link::Down), (dark + STEP, Link::Up)] {
-        let _ = gateway.follow_underlay(
-            now,
-            Underlay {
-                carrier,
-                peers: &[],
-                is_answered: true,
-                reach: Reached,
-                controller: Link::Up,
-            },
-        );
-    }
-    let (began, vids) = (NOW + second, VlanSet::all());
-    gateway.gaps.push((gateway.gap(name("gw"), vids, began), stopped));
+fn r6_frames_heard_without_carrier_or_in_a_stall_move_no_vm_while_the_old_forwarder_still_floods() {
+    let second = Duration::from_secs(1);
+    let (began, doubted, stopped) = (NOW + second, NOW + second * 2, NOW + second * 4);
+    for has_stalled in [false, true] {
+        let mut gateway = Bench::leased().gateway;
+        let checks = (0..400).map(|tick| NOW + Duration::from_millis(10) * tick);
+        for now in checks.filter(|now| !(has_stalled && (began..doubted).contains(now))) {
+            let carrier = if now == doubted && !has_stalled { Link::Down } else { Link::Up };
+            let (peers, reach, controller) = (&[], Reached, Link::Up);
+            let underlay = Underlay { carrier, peers, is_answered: true, reach, controller };
+            let _ = gateway.follow_underlay(now, underlay);
+            gateway.handle(now, Event::Report(Report::Overview(Arc::default())));
+        }
+        gateway.gaps.push((gateway.gap(name("gw"), VlanSet::all(), began), stopped));
 
-    assert_eq!(gateway.take_gaps(stopped)[0].began, dark);
+        assert_eq!(gateway.take_gaps(stopped)[0].began, doubted, "{has_stalled}");
+    }
 }
 
 #[test]
