@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use super::{SilentHost, talker, vlan_of};
 use crate::checks::{Verdict, describe};
+use crate::faults::Kind;
 use crate::gaps::Bound;
 use crate::site::{HOSTS, VTEPS};
 use crate::support::MS;
@@ -59,7 +60,7 @@ impl World {
         for host in self.silent.hosts.clone() {
             for from in self.senders(host.location) {
                 let flow = before.remove(&(host.mac, from)).filter(|it| it.since == host.since);
-                let was_hindered = self.is_deaf(from, host.since);
+                let was_hindered = self.is_deaf(from, host.since) || self.has_blinked(host.since);
                 let mut flow =
                     flow.unwrap_or(Flow { since: host.since, was_hindered, ..Flow::default() });
                 self.judge_flow(host, from, &mut flow);
@@ -93,6 +94,14 @@ impl World {
         } else {
             at < self.silent.switch_deaf_until
         }
+    }
+
+    /// Whether an underlay lost frames at the time `at`, too briefly for BFD to notice.
+    fn has_blinked(&self, at: u64) -> bool {
+        let mut silent = self.plan.faults.iter().filter(|one| one.kind == Kind::Blackhole);
+        let unnoticed =
+            |begin, end| (begin..end).contains(&at) && end < begin + self.plan.scaled(300);
+        silent.any(|one| one.end.is_some_and(|end| unnoticed(one.begin, end)))
     }
 
     fn judge_flow(&mut self, host: SilentHost, from: usize, flow: &mut Flow) {
