@@ -50,7 +50,7 @@ pub(crate) const RARE: &[(Class, u64, &str)] = &[
     (Degraded, 815_893, "timers=Relaxed"),
     (Degraded, 893_736, "timers=Default"),
     (Degraded, 9_700_081, "timers=Relaxed"),
-    (Retired, 80, ""),
+    (Retired, 75, ""),
     (Retired, 278, ""),
     (Retimed, 496, "change=2"),
     (SilentUnderlay, 395, "timers=Slow"),
