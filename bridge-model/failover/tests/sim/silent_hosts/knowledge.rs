@@ -64,8 +64,10 @@ impl World {
             self.silent.lacked_overlay_at[gateway] = self.now;
         }
         // A sibling's claim ends the gap, even if it gives the VLAN up before its tables forward it.
-        let is_claimed =
-            [0, 1].map(|vlan| self.adopter(gateway, vlan).is_some_and(|by| by != gateway));
+        // With slow compiles, only another host's tables may show that claim.
+        let is_claimed = [0, 1].map(|vlan| {
+            (0..HOSTS).any(|host| self.adopter(host, vlan).is_some_and(|by| by != gateway))
+        });
         for host in self.silent.hosts.iter_mut().filter(|host| is_claimed[host.vlan()]) {
             host.is_gap_claimed[gateway] = true;
         }
