@@ -157,7 +157,8 @@ impl World {
             return;
         }
         // A VM announces itself when its host starts. A frame in the VLAN right after that would pass for the copy.
-        let has_just_started = |at: usize| at < HOSTS && now < self.hosts[at].started + 150 * MS;
+        let skew = u64::try_from(self.plan.timing().copy_skew().as_nanos()).unwrap() + 50 * MS;
+        let has_just_started = |at: usize| at < HOSTS && now < self.hosts[at].started + skew;
         if before.is_some_and(|one| has_just_started(one.location)) {
             return;
         }
