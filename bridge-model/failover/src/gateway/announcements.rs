@@ -64,7 +64,7 @@ pub(super) struct Announcements {
     /// When the last first round after a move had been sent.
     pub(super) sent_at: Duration,
     watch: Option<Watch>,
-    /// What the heartbeats say about [`Gateway::is_announcing`].
+    /// The value of [`Gateway::is_announcing`] that was last sent to the heartbeat thread.
     is_reported: bool,
 }
 

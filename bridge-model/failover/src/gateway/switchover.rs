@@ -27,7 +27,7 @@ use crate::vids::{self, Vids};
 #[derive(Debug)]
 pub(super) struct Switchover {
     vids: Vids,
-    /// Those of `vids` that move to this host.
+    /// The VIDs that move to this host.
     incoming: Vids,
     old_forwarders: BTreeSet<NodeId>,
     new_forwarders: BTreeSet<NodeId>,

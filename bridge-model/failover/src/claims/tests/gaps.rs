@@ -1,4 +1,4 @@
-//! What a sibling's claims show about the start of a gap.
+//! Tests of how a sibling's claims date the start of a gap.
 
 use super::*;
 
