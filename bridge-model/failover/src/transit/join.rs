@@ -23,6 +23,8 @@ pub(super) struct Join {
     /// The far port's newest BPDU of each tree.
     held: BTreeMap<TreeId, (Message, Vec<u8>)>,
     holding_since: Option<Duration>,
+    /// The arrival of the far end's last hello. BPDUs take the same path.
+    hello_at: Duration,
     /// Since when nothing speaks against the release.
     safe_since: Option<Duration>,
     pub(super) released_at: Option<Duration>,
@@ -69,6 +71,14 @@ impl Join {
         })
     }
 
+    /// Records a hello of the far end. If one was lost, so may be the only BPDU of a tree, and the lap begins anew.
+    pub(super) const fn record_hello(&mut self, now: Duration, follows_loss: bool) {
+        self.hello_at = now;
+        if follows_loss {
+            (self.holding_since, self.safe_since) = (None, None);
+        }
+    }
+
     /// Waits no longer than it takes to see each tree, because the far end has released and its port may be blocked.
     pub(super) const fn catch_up(&mut self) {
         self.safe_since = self.holding_since;
@@ -81,11 +91,13 @@ impl Join {
         tree: &Tree,
         claims: Claims,
     ) -> Vec<(Message, Vec<u8>)> {
-        self.holding_since.get_or_insert(now);
+        let has_seen_each_tree =
+            self.hello_at >= *self.holding_since.get_or_insert(now) + tree.hello_time;
         // A port that has only just opened may turn out to be mute.
         let is_safe = claims != Claims::OneWay && self.awaited(now, tree).is_none();
         self.safe_since = is_safe.then(|| self.safe_since.unwrap_or(now));
         if self.released_at.is_some()
+            || !has_seen_each_tree
             || self.safe_since.is_none_or(|since| now < since + tree.lap())
         {
             return Vec::new();
@@ -162,6 +174,7 @@ mod tests {
                 tree.far.record(now, &frame.message());
                 assert!(!join.admit(now, &tree, &frame.message(), &frame.bytes()));
             }
+            join.record_hello(now, false);
             released.extend(
                 join.release(now, &tree, Claims::Heard).into_iter().map(|(_, frame)| frame),
             );

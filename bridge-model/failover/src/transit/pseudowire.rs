@@ -189,6 +189,9 @@ impl Session {
             if self.far.as_ref().is_some_and(|far| hello.state < far.state) && !hello.hears_claims {
                 self.join = Join::default();
             }
+            let has_skipped =
+                |far: &Hello| hello.stamp.time >= far.stamp.time + Timing::PSEUDOWIRE_HELLO * 2;
+            self.join.record_hello(now, self.far.as_ref().is_some_and(has_skipped));
             self.echo = hello.stamp;
             if hello.echo.run == self.run && hello.echo.time <= now {
                 self.far = Some(hello.clone());

@@ -230,6 +230,16 @@ fn after_a_stall_bpdus_pass_before_data() {
 }
 
 #[test]
+fn time_without_hellos_does_not_count_towards_a_join() {
+    let mut pair = Pair::joined(ROOT_PORT);
+    pair.now += Duration::from_secs(2);
+    assert_eq!(pair.run(2, [DESIGNATED, ROOT_PORT]), "BPDUs");
+    // The gates outlast this loss, and the lap would end in it.
+    pair.run(1, [&[Bpdus, Data], &[Data]]);
+    assert_eq!([2, 4].map(|time| pair.run(time, [DESIGNATED, ROOT_PORT])), ["BPDUs", "data"]);
+}
+
+#[test]
 fn returning_port_sends_no_bpdu_across_until_it_forwards() {
     let mut pair = Pair::joined(ROOT_PORT);
     pair.set_link(WEST, Link::Down);
