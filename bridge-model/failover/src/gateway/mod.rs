@@ -447,8 +447,10 @@ impl Gateway {
                 if overview.lease.is_some() != self.overview.lease.is_some() {
                     self.claims.invalidate();
                 }
-                // Overviews come every few milliseconds, so this host has stalled.
-                if now > self.overview_at + self.timing().underlay_lost() {
+                // Once the member runs, overviews come every few milliseconds, so this host has stalled.
+                if !self.overview.view.is_empty()
+                    && now > self.overview_at + self.timing().underlay_lost()
+                {
                     self.uplink.doubted_carrier_at = now;
                 }
                 (self.overview, self.overview_at) = (overview, now);

@@ -221,12 +221,22 @@ fn r6_frames_heard_without_carrier_or_in_a_stall_move_no_vm_while_the_old_forwar
             let (peers, reach, controller) = (&[], Reached, Link::Up);
             let underlay = Underlay { carrier, peers, is_answered: true, reach, controller };
             let _ = gateway.follow_underlay(now, underlay);
-            gateway.handle(now, Event::Report(Report::Overview(Arc::default())));
+            gateway.handle(now, Event::Report(Report::Overview(Arc::new(healthy_overview()))));
         }
         gateway.gaps.push((gateway.gap(name("gw"), VlanSet::all(), began), stopped));
 
         assert_eq!(gateway.take_gaps(stopped)[0].began, doubted, "{has_stalled}");
     }
+}
+
+#[test]
+fn r6_wait_for_the_cluster_after_a_start_is_no_stall() {
+    let mut gateway = Gateway::new(NOW, Run(1), Bench::of("gw-a", "p0", None).host());
+    let joined = NOW + Duration::from_secs(3);
+    gateway.handle(joined, Event::Report(Report::Overview(Arc::new(healthy_overview()))));
+    gateway.gaps.push((gateway.gap(name("gw"), VlanSet::all(), NOW), NOW));
+
+    assert_eq!(gateway.take_gaps(joined)[0].began, NOW);
 }
 
 #[test]
