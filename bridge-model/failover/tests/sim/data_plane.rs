@@ -62,7 +62,7 @@ pub(crate) struct DataPlane {
     is_replay_due: bool,
     /// The time at which a daemon that has no cluster yet starts without one.
     attach_by: Option<u64>,
-    installed: Option<Arc<Replicated>>,
+    pub(crate) installed: Option<Arc<Replicated>>,
     to_install: Option<Arc<Replicated>>,
     /// Peers reported down by the protocol thread. This and the next fields are pending inputs to the control thread.
     peers_down: BTreeSet<Name>,

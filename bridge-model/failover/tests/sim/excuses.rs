@@ -1,6 +1,7 @@
 //! Everything that the checks of gaps, duplicates, silent hosts and status let pass, each with its reason.
 
 use bridge_model::assignment::Generation;
+use failover::probing::Problem;
 
 use crate::cluster::ORIGINAL;
 use crate::faults::{Class, Expectation, Fault, Kind, POWER_OFF, SILENT};
@@ -83,7 +84,23 @@ impl World {
                 self.looks_split(vlan),
                 "a mute port that no other trunk reaches looks like one half of a split network",
             ),
+            (
+                self.looks_like_storm_control(),
+                "two ports that fall mute in turn look like storm control, and status says so",
+            ),
         ])
+    }
+
+    /// Whether each gateway's port has been mute, and a gateway reports that the loss has followed the forwarder.
+    pub(crate) fn looks_like_storm_control(&self) -> bool {
+        let gateways = || self.plan.layout.gateways();
+        let was_mute = |host| {
+            let mut begun = self.plan.faults.iter().filter(|one| one.begin <= self.now);
+            begun.any(|one| (one.kind, one.host) == (Kind::PortMute, host))
+        };
+        let reports =
+            |host| self.probe_problems(host).any(|one| matches!(one, Problem::Throttled { .. }));
+        gateways().all(was_mute) && gateways().any(reports)
     }
 
     /// Whether the forwarder's port is mute, and receives the server but no other trunk.
@@ -166,7 +183,10 @@ impl World {
             let leases = self.data_plane(one).and_then(|plane| plane.view.leases.as_ref());
             leases.is_some_and(|leases| leases.assignments.current().has_arbiters())
         };
-        let has_missed_last_assignment = |one| has_arbiters(one) && !has_arbiters(from);
+        let installed = self.data_plane(HOSTS - 1).and_then(|plane| plane.installed.as_ref());
+        let has_last_assignment = installed
+            .and_then(|state| state.assignments.as_ref())
+            .is_some_and(|assignments| !assignments.current().has_arbiters());
         first([
             (
                 !forwarders().any(|one| self.knows(one, host)),
@@ -209,7 +229,7 @@ impl World {
                 "a removed gateway has forwarded its only frame, and nothing fences a host that is no member",
             ),
             (
-                from == HOSTS - 1 && forwarders().any(has_missed_last_assignment),
+                from == HOSTS - 1 && has_last_assignment && forwarders().any(has_arbiters),
                 "a host follows the static election, whose winner has to defer to a sibling that kept its lease",
             ),
             (

@@ -1,5 +1,7 @@
 //! Models the frames that a faulty switch port passes.
 
+use failover::probing::Problem;
+
 use crate::faults::Kind;
 use crate::site::{self, VOTERS};
 use crate::support::MS;
@@ -57,8 +59,12 @@ impl World {
 
     /// The conditions that the trunk watch raises on a host.
     pub(crate) fn probe_reasons(&self, host: usize) -> Vec<&'static str> {
+        self.probe_problems(host).map(|problem| problem.reason().word()).collect()
+    }
+
+    pub(crate) fn probe_problems(&self, host: usize) -> impl Iterator<Item = Problem> {
         let (plane, now) = (self.data_plane(host), self.hosts[host].clock.read(self.now));
-        let problems = plane.into_iter().flat_map(|plane| plane.watch.machine.problems(now));
-        problems.map(|(_, problem)| problem.reason().word()).collect()
+        let problems = plane.into_iter().flat_map(move |plane| plane.watch.machine.problems(now));
+        problems.map(|(_, problem)| problem)
     }
 }
