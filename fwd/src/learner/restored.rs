@@ -101,6 +101,12 @@ impl Learner {
             && self.restored.entries.contains_key(&(entry.fid, entry.mac))
     }
 
+    /// Returns the bridge port of a MAC's entry, if that is unconfirmed.
+    pub fn unconfirmed_at(&self, fid: Fid, mac: IndividualMac) -> Option<BridgePortId> {
+        let entry = self.writer.get(fid, mac.get().to_u64())?;
+        self.is_unconfirmed(&entry).then_some(entry.bridge_port)
+    }
+
     /// Returns the unconfirmed entries, which all other readers of the table leave out.
     pub fn unconfirmed_entries(&self) -> impl Iterator<Item = EntryView> {
         let entries =

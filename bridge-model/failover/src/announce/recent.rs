@@ -57,6 +57,15 @@ impl MacSide {
     pub const fn is_overlay(self) -> bool {
         matches!(self, Self::Overlay | Self::SiblingVm)
     }
+
+    /// Whether a MAC on this side cannot be at a place that was stored: in the VLAN `stored`, or else in the overlay.
+    pub fn contradicts(self, stored: Option<VlanId>) -> bool {
+        match self {
+            Self::Overlay | Self::SiblingVm => stored.is_some(),
+            Self::Vlan(vid) => stored != Some(vid),
+            Self::Uncertain => false,
+        }
+    }
 }
 
 /// An end host that a gateway had in its MAC table.
@@ -175,6 +184,17 @@ vlanLinks: [{gatewayBridge: gw, vid: 10, bridge: blue}]";
         let sides = [MacSide::Overlay, MacSide::Vlan(VlanId::MIN), MacSide::Uncertain];
         let macs: Vec<_> = (1..).zip(sides).map(|(number, side)| mac(number, side, 600)).collect();
         assert_eq!(RecentMacs::for_next_run(&macs).entries(), &macs[1..2]);
+    }
+
+    #[test]
+    fn side_contradicts_a_stored_place_only_if_it_is_certain_and_differs() {
+        let places = [None, Some(VlanId::MIN), VlanId::new(20).ok()];
+        let contradicted = |side: MacSide| places.map(|stored| side.contradicts(stored));
+
+        assert_eq!(contradicted(MacSide::Overlay), [false, true, true]);
+        assert_eq!(contradicted(MacSide::SiblingVm), [false, true, true]);
+        assert_eq!(contradicted(MacSide::Vlan(VlanId::MIN)), [true, false, true]);
+        assert_eq!(contradicted(MacSide::Uncertain), [false; 3]);
     }
 
     #[test]

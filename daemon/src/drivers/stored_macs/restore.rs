@@ -1,6 +1,7 @@
 //! Fills the MAC table from the store.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::replicated::Replicated;
@@ -32,10 +33,41 @@ pub(super) async fn run(shared: &Shared, cluster: &Cluster) {
             }
         }
     };
-    _ = timeout(WINDOW, async { tokio::join!(restore_all(shared, &own), newest) }).await;
-    shared.learning.lock().learner.end_restoring();
-    while shared.learning.lock().learner.unconfirmed_entries().next().is_some() {
-        sleep(RETRY).await;
+    let restoring = async {
+        _ = timeout(WINDOW, async { tokio::join!(restore_all(shared, &own), newest) }).await;
+        shared.learning.lock().learner.end_restoring();
+        while shared.learning.lock().learner.unconfirmed_entries().next().is_some() {
+            sleep(RETRY).await;
+        }
+    };
+    let reviewing = async {
+        loop {
+            sleep(RETRY).await;
+            forget_contradicted(shared);
+        }
+    };
+    tokio::select! { () = restoring => {}, () = reviewing => {} }
+}
+
+/// Removes the restored MACs that the recent MACs have on the other side of the gateway. The store lags by two scans or
+/// more, and a flood reaches the end host whichever of the two is right.
+fn forget_contradicted(shared: &Shared) {
+    let (site, recent) = (shared.site(), Arc::clone(&shared.recent_macs.lock()));
+    for slice in recent.entries().chunks(SLICE) {
+        let mut learning = shared.learning.lock();
+        // With another epoch, the learner's IDs could resolve to another bridge.
+        if learning.learner.epoch() != Some(site.epoch) {
+            return;
+        }
+        for one in slice {
+            if let Some(fid) = site.numbering.fid_of_bridge(&one.bridge, None)
+                && let Some(port) = learning.learner.unconfirmed_at(fid, one.mac)
+                && site.numbering.locate(fid, port).is_some_and(|at| one.side.contradicts(at.vid))
+            {
+                learning.learner.forget(fid, one.mac);
+            }
+        }
+        MutexGuard::unlock_fair(learning);
     }
 }
 
