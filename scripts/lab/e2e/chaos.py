@@ -94,6 +94,11 @@ class Chaos:
         if self.migrants:
             self.migrants.forget(*tenants)
 
+    def excuse_moved_hosts(self, reason: str) -> None:
+        if self.migrants:
+            self.note(f"silent hosts that have moved are left out: {reason}")
+            self.migrants.forget_moved()
+
     def forwarder(self):
         return self.rack.forwarders()[self.draw.choice(list(VIDS))]
 

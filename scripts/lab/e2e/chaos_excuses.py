@@ -37,6 +37,10 @@ VTEP_DEAF = Excuse("the VTEP receives nothing, and runs no BFD", ("hand-over", "
 VTEP_NOT_TOLD = Excuse("the VTEP has missed the announcements, and sends to the old forwarder",
                        ("takeover", "missed announcement"), is_unseen=True)
 
+# Silent hosts.
+
+MOVE_NOT_SAVED = "the disks may still have their old place, and no running gateway knows better"
+
 # Status.
 
 # The verdicts that frames can contradict. "unknown" is none of them: it promises nothing, and must be gone after the repair.

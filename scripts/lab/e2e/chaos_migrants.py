@@ -11,6 +11,7 @@ import time
 from .. import gaps
 from ..netns import LabError, inside, wait_until
 from ..wire import BROADCAST, Tag, ethernet
+from .pair import GATEWAYS
 from .rack import LEASE_SECONDS, VIDS, Rack
 
 _ETHERTYPE, _RARP = 0x88B6, 0x8035  # the streams have the other experimental type
@@ -25,6 +26,7 @@ class Migrant:
     mac: str
     tenant: str
     device: str
+    has_moved: bool = False
 
     def senders(self) -> tuple[str, ...]:
         return (_SERVER, self.tenant) if self.device == _IN_VLAN else (_SERVER,)
@@ -41,6 +43,7 @@ class Migrants:
     """Each speaks only when it comes to a place. The draws prefer a tenant on a VTEP."""
 
     def __init__(self, rack: Rack) -> None:
+        self._rack = rack
         self._tenants = (*VIDS, *rack.ON_VTEP, *rack.ON_VTEP)
         self._hosts: list[Migrant] = []
         self._count = 0
@@ -76,6 +79,7 @@ class Migrants:
             return None
         host = draw.choice(self._hosts)
         host.device = host.tenant if host.device == _IN_VLAN else _IN_VLAN
+        host.has_moved = True
         mac = bytes.fromhex(host.mac.replace(":", ""))
         request = struct.pack("!HHBBH6s4x6s4x", 1, 0x0800, 6, 4, 3, mac, mac)
 
@@ -95,6 +99,11 @@ class Migrants:
         """These tenants' migrants are gone for good."""
         self._wait_for_move()
         self._hosts = [host for host in self._hosts if host.tenant not in tenants]
+
+    def forget_moved(self) -> None:
+        """The migrants that have moved are gone for good."""
+        self._wait_for_move()
+        self._hosts = [host for host in self._hosts if not host.has_moved]
 
     def _receive(self) -> set[tuple[str, bytes]]:
         """{(device, content)} of what has arrived since the last call."""
@@ -119,5 +128,9 @@ class Migrants:
                 self._send(host.tenant, sender, (host.mac, _talker(host.tenant, sender)), _ETHERTYPE, content)
             return not waiting
         if not wait_until(are_reached, gaps.limit("stale entry", lease_seconds=LEASE_SECONDS), 0.05):
-            raise LabError("; ".join(f"{host} is cut off from the {'server' if sender == _SERVER else 'VM'}"
-                                     for host, sender in waiting.values()))
+            raise LabError("\n".join(self._explain(host, sender) for host, sender in waiting.values()))
+
+    def _explain(self, host: Migrant, sender: str) -> str:
+        histories = (f"on {name}:\n{self._rack.ask(name, 'fdb', 'history', host.mac).stdout}"
+                     for name in self._rack.running(GATEWAYS))
+        return f"{host} is cut off from the {'server' if sender == _SERVER else 'VM'}\n{''.join(histories)}"
