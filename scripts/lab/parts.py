@@ -47,7 +47,7 @@ class Part:
     # The long run that includes the part, such as "soak fabric".
     command: str | None = None
     tier: Tier = Tier.TEST
-    # Whether .ci/run runs it once more, with the variants behind IS_THOROUGH.
+    # Whether .ci/run runs it with the variants behind IS_THOROUGH.
     thorough_in_ci: bool = False
 
     def __post_init__(self) -> None:

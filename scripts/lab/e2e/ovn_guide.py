@@ -11,7 +11,7 @@ from ..expectations import equals, has, is_empty, lacks
 from ..netns import PATIENCE, LabError, wait_until
 from ..netns import run as execute
 from ..ovn import OVN_PACKAGES
-from ..parts import Part, Weight
+from ..parts import Part, Tier, Weight
 from ..report import Report
 from ..tally import Place, Tally, Way
 from . import link_readiness
@@ -21,7 +21,7 @@ from .ovn_external import quiet_server
 from .ovn_pair import OvnPair, block
 from .pair import GATEWAYS, VID, WITNESS
 
-PART = Part(weight=Weight.LONGEST, packages=OVN_PACKAGES, command="soak fabric")
+PART = Part(weight=Weight.LONGEST, packages=OVN_PACKAGES, command="soak fabric", tier=Tier.CI)
 _UNIT = Path(__file__).parents[3] / "packaging" / "sluiced.service"
 # Until a gateway gives its controller up.
 _LOST_SECONDS = 20 + PATIENCE

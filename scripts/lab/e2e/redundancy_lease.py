@@ -18,13 +18,13 @@ import time
 from .. import figures
 from ..expectations import contains, equals, has, lacks
 from ..netns import LabError, wait_until
-from ..parts import IS_THOROUGH, Part, Weight
+from ..parts import IS_THOROUGH, Part, Tier, Weight
 from ..tally import PER_SECOND
 from ..timers import LEASE_SECONDS, Stalls, check_lossless
 from . import aftermath
 from .pair import COMPUTE, DOWN, DOWN_ONE, GATEWAYS, STEADY_SECONDS, UP, UP_ONE, VID, WITNESS, Pair
 
-PART = Part(weight=Weight.LONGEST, thorough_in_ci=True)
+PART = Part(weight=Weight.LONGEST, tier=Tier.CI, thorough_in_ci=True)
 FAULTS = int(os.environ.get("SLUICE_LAB_FAULTS", "0"))
 SEED = int(os.environ.get("SLUICE_LAB_SEED", "1"))
 GAP_MS = float(os.environ.get("SLUICE_LAB_GAP_MS", "inf"))

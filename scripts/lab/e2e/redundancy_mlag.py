@@ -14,14 +14,14 @@ from ..capture import Port
 from ..expectations import equals
 from ..foreign import KernelBridge, OpenVswitch
 from ..netns import PATIENCE, LabError, run as execute, wait_until
-from ..parts import IS_THOROUGH, Part, Weight
+from ..parts import IS_THOROUGH, Part, Tier, Weight
 from ..report import Report
 from ..tally import Place, Tally, Way
 from ..timers import LEASE_SECONDS
 from .pair import DOWN_ONE, GATEWAYS, UP_ONE, VID, Pair, site
 from .redundancy_lease import LASTS, judge, judge_loss, judge_planned, lead, play, steady, summarize, whole
 
-PART = Part(weight=Weight.LONGEST, thorough_in_ci=True)
+PART = Part(weight=Weight.LONGEST, tier=Tier.CI, thorough_in_ci=True)
 ROUNDS = int(os.environ.get("SLUICE_LAB_ROUNDS", "1"))
 _REDIRECTED = 50  # frames
 _EXPLAIN_MS = 300 + 2000 * LEASE_SECONDS  # a loss that is rare and hard to bring about again: the logs are printed

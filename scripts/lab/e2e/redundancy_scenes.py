@@ -1,12 +1,12 @@
 """The scenes that share one pair in mode `lease`. Each leaves it whole, except the last."""
 
-from ..parts import Part, Weight
+from ..parts import Part, Tier, Weight
 from ..report import Report
 from . import redundancy_guard, redundancy_paths, redundancy_replaced
 from .pair import Pair
 from .redundancy_lease import whole
 
-PART = Part(weight=Weight.LONGEST)
+PART = Part(weight=Weight.LONGEST, tier=Tier.CI)
 
 
 def run(report: Report) -> None:

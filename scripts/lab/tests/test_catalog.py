@@ -31,7 +31,7 @@ class CatalogTest(unittest.TestCase):
         self.assertLessEqual(families, {name.partition("_")[0] for name in in_ci})
 
     def test_ci_repeats_only_thorough_parts(self):
-        thorough = {name for name, part in self.parts.items() if part.thorough_in_ci}
+        thorough = {name for name, part in self.parts.items() if part.thorough_in_ci and part.tier is Tier.TEST}
         self.assertEqual(catalog.select(self.parts).keys() & catalog.select(self.parts, "ci").keys(), thorough)
 
     def test_a_part_outside_ci_needs_a_command(self):
