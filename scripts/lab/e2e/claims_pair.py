@@ -1,10 +1,12 @@
 """Rules CL4 to CL6 and CL8 of docs/design/claims.md: two gateways and a compute host, without a witness."""
 
 from ..netns import wait_until
+from ..parts import Part, Tier
 from ..port_filters import DROP_PROBES, FROM_TRUNK, drop_vlan, dropping
 from .pair import GATEWAYS
 from .rack import HOLD_SECONDS, PATIENCE, VIDS, Rack
 
+PART = Part(tier=Tier.CI)
 VOTER, OTHER = GATEWAYS
 
 

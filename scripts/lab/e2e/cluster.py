@@ -9,11 +9,11 @@ from concurrent.futures import ThreadPoolExecutor
 from ..expectations import contains, equals
 from ..netns import PATIENCE, wait_until
 from ..netns import run as run_command
-from ..parts import IS_THOROUGH, Part
+from ..parts import IS_THOROUGH, Part, Tier
 from . import safety_net, terminal_output
 from .trio import NAMES, WITNESS, Trio
 
-PART = Part(thorough_in_ci=True)
+PART = Part(tier=Tier.CI, thorough_in_ci=True)
 BRIDGE = "bridges:\n  - {name: %s}\n"
 CREATED, TAKEN = "201", "409"  # HTTP
 ROUNDS = 10  # of changes that collide

@@ -9,10 +9,10 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from ..netns import inside, wait_until
-from ..parts import Part, Weight
+from ..parts import Part, Tier, Weight
 from .trio import NAMES, Trio
 
-PART = Part(weight=Weight.HEAVY)
+PART = Part(weight=Weight.HEAVY, tier=Tier.CI)
 LINKS = int(os.environ.get("SLUICE_LAB_LINKS", "120"))  # all 4094 take minutes: ./scripts/soak links
 THREADS = 16
 REPEATED = 5  # every so many requests are sent a second time with the same id, to another member

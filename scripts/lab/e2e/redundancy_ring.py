@@ -10,10 +10,10 @@ from ..expectations import equals
 from ..foreign import OpenVswitch
 from ..gateway import Gateway
 from ..netns import Lab, run as execute, wait_until
-from ..parts import IS_THOROUGH, Part
+from ..parts import IS_THOROUGH, Part, Tier
 from ..tally import Place, Tally, Way
 
-PART = Part(thorough_in_ci=True)
+PART = Part(tier=Tier.CI, thorough_in_ci=True)
 VID = 10
 SWITCHES = ("sw1", "sw2")
 GATEWAYS = ("gw-a", "gw-b")

@@ -10,10 +10,12 @@ from ..capture import Port
 from ..expectations import contains, equals, has, lacks
 from ..netns import held_up, wait_until
 from ..netns import run as execute
+from ..parts import Part, Tier
 from ..timers import LEASE_SECONDS
 from . import link_readiness, object_state
 from .pair import COMPUTE, GATEWAYS, VID, VNI, WITNESS, Pair
 
+PART = Part(tier=Tier.CI)
 _SERVER, _VM = 210, 211
 _RARP = 0x8035
 _PROBLEMS = 12
