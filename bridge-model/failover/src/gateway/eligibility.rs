@@ -98,8 +98,9 @@ pub(super) struct Uplink {
     pub(super) started: Duration,
     has_reached_peer: bool,
     lost_since: Option<Duration>,
-    /// Since when the underlay has worked, and peers have had reason to send to this host.
-    pub(super) overlay_since: Option<Duration>,
+    /// Since when the underlay has worked, and peers have had reason to send to this host. It outlasts the loss of the
+    /// only peer with BFD, which may itself have failed.
+    overlay_since: Option<Duration>,
     /// When the underlay last lacked carrier, or may have during a stall.
     pub(super) doubted_carrier_at: Duration,
     pub(super) reach: Reach,
@@ -125,6 +126,11 @@ impl Uplink {
     /// Whether nothing speaks against frames passing the underlay.
     fn works(&self) -> bool {
         self.lost_since.is_none() && self.reach != Reach::NotReached
+    }
+
+    /// Since when the overlay has reached this host, if it still did at `time`.
+    pub(super) fn overlay_since(&self, time: Duration) -> Option<Duration> {
+        self.overlay_since.filter(|_| self.lost_since.is_none_or(|lost| lost > time))
     }
 
     /// The segments that this host cannot use.
@@ -210,8 +216,14 @@ impl Gateway {
         if carrier == Link::Down {
             uplink.doubted_carrier_at = now;
         }
-        uplink.overlay_since =
-            (uplink.works() && is_answered).then(|| uplink.overlay_since.unwrap_or(now));
+        let has_lost_only_one = is_unanswered
+            && carrier == Link::Up
+            && reach != Reach::NotReached
+            && peers.iter().filter(|peer| peer.is_watched).count() == 1;
+        if !has_lost_only_one {
+            let since = uplink.overlay_since.filter(|_| had_underlay).unwrap_or(now);
+            uplink.overlay_since = (uplink.works() && is_answered).then_some(since);
+        }
         let is_answered = is_answered && controller == Link::Up;
         let hold = if is_isolated && is_certain || yielded.is_some() {
             Some(LagHold::Isolated)

@@ -7,7 +7,6 @@ use bridge_model::topology::VlanSet;
 use bridge_model::types::Name;
 
 use super::Gateway;
-use super::eligibility::Uplink;
 use crate::vids::{self, Vids};
 
 /// How long before the gap a move may have gone unreported, because the forwarder had yet to notice its fault.
@@ -86,10 +85,10 @@ impl Gateway {
         gaps.sort_by_key(|(gap, _)| (!gap.is_of_trunk, gap.began));
         // Without an underlay no overlay copy arrives, so frames count only once the old forwarder has surely stopped.
         // Peers that do not answer are weaker evidence: the old forwarder's own silence may be the cause.
-        let Uplink { overlay_since, doubted_carrier_at, .. } = self.uplink;
         let delay = self.claims.timing().claim_hold() / 2;
         let trusted = gaps.into_iter().map(|(gap, last_sign)| {
-            let with_carrier = doubted_carrier_at.min(last_sign + delay);
+            let with_carrier = self.uplink.doubted_carrier_at.min(last_sign + delay);
+            let overlay_since = self.uplink.overlay_since(last_sign);
             let with_peers = overlay_since.unwrap_or(now).min(gap.began + delay);
             Gap {
                 began: gap.began.saturating_sub(UNREPORTED).max(with_carrier).max(with_peers),

@@ -230,6 +230,31 @@ fn r6_frames_heard_without_carrier_or_in_a_stall_move_no_vm_while_the_old_forwar
 }
 
 #[test]
+fn r6_loss_of_the_only_peer_with_bfd_after_its_last_claim_leaves_the_gap_whole() {
+    let at = |ms| NOW + Duration::from_millis(ms);
+    let (last_claim, takeover) = (at(2000), at(3000));
+    let names = ["hv-1", "gw-b", "cn-1"].map(name);
+    for (watched, lost, is_whole) in [(1, 2300, true), (1, 1900, false), (2, 2300, false)] {
+        let mut gateway = Bench::leased().gateway;
+        for now in (0..300).map(|tick| at(10 * tick)) {
+            let peers = names[..=watched].iter().enumerate().map(|(index, name)| Peer {
+                name,
+                is_watched: index > 0,
+                is_up: index == 0 || now < at(lost),
+            });
+            let (peers, carrier, controller) = (&peers.collect::<Vec<_>>(), Link::Up, Link::Up);
+            let underlay =
+                Underlay { carrier, peers, is_answered: true, reach: Reached, controller };
+            let _ = gateway.follow_underlay(now, underlay);
+        }
+        gateway.gaps.push((gateway.gap(name("gw"), VlanSet::all(), last_claim), last_claim));
+
+        let began = gateway.take_gaps(takeover).pop().unwrap().began;
+        assert_eq!(began < last_claim, is_whole, "{watched} lost at {lost}");
+    }
+}
+
+#[test]
 fn r6_wait_for_the_cluster_after_a_start_is_no_stall() {
     let mut gateway = Gateway::new(NOW, Run(1), Bench::of("gw-a", "p0", None).host());
     let joined = NOW + Duration::from_secs(3);
