@@ -147,14 +147,25 @@ impl Learner {
         entries
     }
 
+    /// Whether a bridge port leads to an external VTEP whose MACs are learned from frames.
+    pub fn is_vtep(&self, fid: Fid, bridge_port: BridgePortId) -> bool {
+        self.image.as_deref().is_some_and(|image| {
+            is_first_hand(image, fid, bridge_port) && !is_local(image, fid, bridge_port)
+        })
+    }
+
+    /// Whether the table still has a MAC where a change has put it.
+    pub fn is_current(&self, change: &Change) -> bool {
+        let entry = self.writer.get(change.fid, change.mac).filter(|entry| self.is_valid(entry));
+        entry.map(|entry| entry.bridge_port) == change.bridge_port
+    }
+
     /// Whether an entry is learned behind an external VTEP, as opposed to configured or placed there by a controller.
     fn is_behind_vtep(&self, entry @ &EntryView { fid, mac, bridge_port, .. }: &EntryView) -> bool {
         !entry.is_static
             && self.is_valid(entry)
             && self.announced.bridge_port(fid, mac) != Some(bridge_port)
-            && self.image.as_deref().is_some_and(|image| {
-                is_first_hand(image, fid, bridge_port) && !is_local(image, fid, bridge_port)
-            })
+            && self.is_vtep(fid, bridge_port)
     }
 
     /// Reports entries that the sweep has found refreshed by a frame.

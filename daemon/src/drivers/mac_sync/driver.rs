@@ -11,6 +11,7 @@ use failover::Timing;
 use fwd::{AnnounceResult as Told, Change, Learner};
 use parking_lot::MutexGuard;
 
+use super::backlog::Backlog;
 use super::comparison::Comparison;
 use super::ports::{UsedPorts, has_gained_segment};
 use super::routes::{Route, Routes, has_toggled_vni, removed_domains};
@@ -62,6 +63,7 @@ pub(super) struct MacSync<E> {
     /// The full comparison of registry and table, if one is in progress.
     comparison: Option<Comparison>,
     held: HeldWithdrawals,
+    backlog: Backlog,
     /// Whether this host may now be the only one to know some MACs of its trunks or behind VTEPs.
     has_inherited_macs: bool,
     /// Registry domains with MACs that had no bridge port.
@@ -90,6 +92,7 @@ impl<E: Exchange> MacSync<E> {
             hosts: Members::default(),
             comparison: Some(Comparison::default()),
             held: HeldWithdrawals::default(),
+            backlog: Backlog::default(),
             has_inherited_macs: false,
             unresolved: BTreeSet::new(),
             over_limit: BTreeSet::new(),
@@ -220,6 +223,7 @@ impl<E: Exchange> MacSync<E> {
     fn send(&mut self) -> bool {
         // Use the registry's clock, which started later than the daemon's.
         let now = self.exchange.now();
+        let is_holding = self.backlog.is_holding(now);
         if let Some(comparison) = self.comparison.take() {
             let (rest, did_something) = self.compare(now, comparison);
             self.comparison = rest;
@@ -231,10 +235,19 @@ impl<E: Exchange> MacSync<E> {
         let changes = {
             let mut learning = self.shared.learning.lock();
             let learner = &mut learning.learner;
-            if !learner.has_changes() || !self.is_in_step(learner) {
+            let is_backlog_due = !is_holding && !self.backlog.is_empty();
+            if !(learner.has_changes() || is_backlog_due) || !self.is_in_step(learner) {
                 return false;
             }
-            learner.drain_changes()
+            let mut changes = learner.drain_changes();
+            if is_holding {
+                self.backlog.hold(changes.list.extract_if(.., |change| {
+                    change.bridge_port.is_some_and(|port| learner.is_vtep(change.fid, port))
+                }));
+            } else {
+                changes.list.extend(self.backlog.release(|change| learner.is_current(change)));
+            }
+            changes
         };
         if changes.overflowed {
             self.comparison = Some(Comparison::default());

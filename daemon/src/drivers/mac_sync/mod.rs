@@ -11,6 +11,7 @@
 //! separate locks, which are never held together. Conflicts between hosts and message transport are the registry's
 //! concern.
 
+mod backlog;
 mod comparison;
 mod driver;
 mod ports;

@@ -2,6 +2,7 @@
 
 use bridge_model::topology::Ageing;
 
+use super::super::backlog::CATCH_UP;
 use super::*;
 
 const GUEST: u64 = 0x0200_0000_0005;
@@ -103,6 +104,24 @@ fn guest_follows_the_gateway_that_has_heard_it_last() {
     world.hear_there("hv-1");
     world.settle();
     assert_eq!(world.guest(), ("@hv-1".to_owned(), 0));
+}
+
+#[test]
+fn frame_that_waited_out_a_stall_counts_only_if_the_sibling_has_no_news() {
+    for (has_moved_on, expected) in [(false, ("@hv-2", 1)), (true, ("@hv-1", 0))] {
+        let mut world = World::with_guest();
+        if has_moved_on {
+            world.hear_there("hv-2");
+            world.hear_there("hv-1");
+        }
+        *world.own.elapsed.lock() += Duration::from_secs(15);
+        world.hear("hv-2");
+        for _ in 0..12 {
+            world.settle();
+            *world.own.elapsed.lock() += CATCH_UP / 10;
+        }
+        assert_eq!(world.guest(), (expected.0.to_owned(), expected.1));
+    }
 }
 
 #[test]
