@@ -42,7 +42,7 @@ impl StandbySighting {
             MacSide::SiblingVm | MacSide::Uncertain if gap.is_of_trunk => Correction::ToSegment,
             // A forwarder that is cut off floods its own VMs' frames until its lease ends, and no copy arrives.
             MacSide::SiblingVm | MacSide::Uncertain => Correction::Forget,
-            MacSide::Vlan(_) => return None,
+            MacSide::Vlan(_) | MacSide::LeftVlan => return None,
         };
         self.is_unreported(now, gap).then_some(correction)
     }

@@ -26,6 +26,9 @@ pub enum MacSide {
     /// Behind another gateway, so the MAC may be in the overlay or in the physical network. Announcing it into the
     /// network where it resides would divert its traffic.
     Uncertain,
+    /// It moved from the physical network to the overlay before a restart, and may have moved back. The entry is not
+    /// announced, but outdates the file of a gateway that missed the move.
+    LeftVlan,
 }
 
 impl MacSide {
@@ -61,7 +64,7 @@ impl MacSide {
     /// Whether a MAC on this side cannot be at a place that was stored: in the VLAN `stored`, or else in the overlay.
     pub fn contradicts(self, stored: Option<VlanId>) -> bool {
         match self {
-            Self::Overlay | Self::SiblingVm => stored.is_some(),
+            Self::Overlay | Self::SiblingVm | Self::LeftVlan => stored.is_some(),
             Self::Vlan(vid) => stored != Some(vid),
             Self::Uncertain => false,
         }
@@ -116,10 +119,16 @@ impl RecentMacs {
 
     /// Returns the entries that may outlast a restart: those of the physical network, which are announced only to
     /// VTEPs. A VM may have moved there while no gateway ran, and its announcement would cut it off from its own switch.
+    /// The MACs of `saved` that are now in the overlay stay as [`MacSide::LeftVlan`].
     #[must_use]
-    pub fn for_next_run(macs: &[RecentMac]) -> Self {
-        let physical = macs.iter().filter(|one| matches!(one.side, MacSide::Vlan(_)));
-        Self(physical.take(Self::KEPT).cloned().collect())
+    pub fn for_next_run(macs: &[RecentMac], saved: &Self) -> Self {
+        let saved: BTreeSet<_> = saved.0.iter().map(|one| (one.mac, &one.bridge)).collect();
+        let kept = macs.iter().filter_map(|one| match one.side {
+            MacSide::Vlan(_) | MacSide::LeftVlan => Some(one.clone()),
+            side => (side.is_overlay() && saved.contains(&(one.mac, &one.bridge)))
+                .then(|| RecentMac { side: MacSide::LeftVlan, ..one.clone() }),
+        });
+        Self(kept.take(Self::KEPT).collect())
     }
 
     /// Whether two lists differ at most in when their entries expire.
@@ -183,7 +192,16 @@ vlanLinks: [{gatewayBridge: gw, vid: 10, bridge: blue}]";
     fn only_macs_of_the_physical_network_outlast_a_restart() {
         let sides = [MacSide::Overlay, MacSide::Vlan(VlanId::MIN), MacSide::Uncertain];
         let macs: Vec<_> = (1..).zip(sides).map(|(number, side)| mac(number, side, 600)).collect();
-        assert_eq!(RecentMacs::for_next_run(&macs).entries(), &macs[1..2]);
+        assert_eq!(RecentMacs::for_next_run(&macs, &RecentMacs::default()).entries(), &macs[1..2]);
+    }
+
+    #[test]
+    fn move_out_of_the_vlan_outdates_an_older_file_after_a_restart() {
+        let older = RecentMacs(vec![mac(1, MacSide::Vlan(VlanId::MIN), 600)]);
+        let newer = RecentMacs::for_next_run(&[mac(1, MacSide::Overlay, 630)], &older);
+        let loaded = RecentMacs::for_next_run(newer.entries(), &RecentMacs::default());
+
+        assert_eq!(merged(older.entries(), 60, loaded.entries()), [mac(1, MacSide::LeftVlan, 630)]);
     }
 
     #[test]
@@ -201,7 +219,8 @@ vlanLinks: [{gatewayBridge: gw, vid: 10, bridge: blue}]";
     fn list_has_room_for_a_large_site() {
         let side = MacSide::Vlan(VlanId::MIN);
         let seen: Vec<_> = (1..=50_000).map(|number| mac(number, side, 600)).collect();
-        assert_eq!(RecentMacs::for_next_run(&merged(&[], 0, &seen)).entries(), seen);
+        let saved = RecentMacs::for_next_run(&merged(&[], 0, &seen), &RecentMacs::default());
+        assert_eq!(saved.entries(), seen);
     }
 
     #[test]

@@ -33,10 +33,11 @@ pub(super) fn spawn(
     let path = state.join("recent-macs");
     let (sender, lists) = mpsc::sync_channel::<Arc<RecentMacs>>(0);
     std::thread::Builder::new().name("sluice-recent".to_owned()).spawn(move || {
-        drop(loaded.send(load(&path, clock).unwrap_or_default()));
-        let (mut written, mut at) = (RecentMacs::default(), Duration::ZERO);
+        let mut written = load(&path, clock).unwrap_or_default();
+        drop(loaded.send(written.entries().to_vec()));
+        let mut at = Duration::ZERO;
         for list in lists {
-            let list = RecentMacs::for_next_run(list.entries());
+            let list = RecentMacs::for_next_run(list.entries(), &written);
             let macs = list.entries();
             let is_stale = !macs.is_empty() && clock.now() >= at + REFRESH;
             if !is_stale && list.has_same_macs(&written) {
@@ -53,12 +54,12 @@ pub(super) fn spawn(
     Ok(sender)
 }
 
-fn load(path: &Path, clock: Clock) -> Option<Vec<RecentMac>> {
+fn load(path: &Path, clock: Clock) -> Option<RecentMacs> {
     let written = fs::metadata(path).ok()?.modified().ok()?.duration_since(UNIX_EPOCH).ok()?;
     // If a power loss has set the clock back, the file counts as new.
     let age = Duration::from_millis(clock.wall().0).saturating_sub(written);
     let list = v1::ListMacsResponse::decode(fs::read(path).ok()?.as_slice()).ok()?;
     let macs: Vec<_> = list.macs.iter().filter_map(|one| decode(one, clock.now(), age)).collect();
     // The files of release 0.4.0 have the MACs of the overlay too.
-    Some(RecentMacs::for_next_run(&macs).entries().to_vec())
+    Some(RecentMacs::for_next_run(&macs, &RecentMacs::default()))
 }

@@ -11,7 +11,7 @@ use crate::state::clock::duration;
 pub(super) fn encode(macs: &[RecentMac], now: Duration) -> v1::ListMacsResponse {
     let macs = macs.iter().filter_map(|one| {
         let vid = match one.side {
-            MacSide::Overlay | MacSide::SiblingVm => None,
+            MacSide::Overlay | MacSide::SiblingVm | MacSide::LeftVlan => None,
             MacSide::Vlan(vid) => Some(vid.get().into()),
             MacSide::Uncertain => return None,
         };
@@ -21,6 +21,7 @@ pub(super) fn encode(macs: &[RecentMac], now: Duration) -> v1::ListMacsResponse 
             mac: one.mac.to_string(),
             vid,
             idle_max,
+            restored: (one.side == MacSide::LeftVlan).then_some(true),
             ..v1::Mac::default()
         })
     });
@@ -32,10 +33,11 @@ pub(super) fn encode(macs: &[RecentMac], now: Duration) -> v1::ListMacsResponse 
 pub(super) fn decode(entry: &v1::Mac, now: Duration, age: Duration) -> Option<RecentMac> {
     let idle = Duration::try_from(entry.idle_max?).ok()?;
     let vid = field::optional_vid("vid", entry.vid).ok()?;
+    let outside = if entry.restored() { MacSide::LeftVlan } else { MacSide::Overlay };
     Some(RecentMac {
         bridge: entry.bridge.parse().ok()?,
         mac: entry.mac.parse::<MacAddr>().ok()?.try_into().ok()?,
-        side: vid.map_or(MacSide::Overlay, MacSide::Vlan),
+        side: vid.map_or(outside, MacSide::Vlan),
         expires: now + RecentMacs::LIFETIME.checked_sub(idle)?.checked_sub(age)?,
     })
 }
@@ -59,5 +61,14 @@ mod tests {
 
         assert_eq!(decode(entry, seconds(5.0), seconds(99.0)), Some(mac(6.5)));
         assert_eq!(decode(entry, seconds(5.0), seconds(101.0)), None);
+    }
+
+    #[test]
+    fn side_survives_the_encoding() {
+        for side in [MacSide::Overlay, MacSide::Vlan(VlanId::MIN), MacSide::LeftVlan] {
+            let (mac, now) = (MacAddr::from_u64(1).try_into().unwrap(), Duration::ZERO);
+            let one = RecentMac { bridge: "blue".parse().unwrap(), mac, side, expires: now };
+            assert_eq!(decode(&encode(&[one], now).macs[0], now, now).unwrap().side, side);
+        }
     }
 }

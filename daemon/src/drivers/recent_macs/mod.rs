@@ -18,8 +18,9 @@ use failover::announce::{MacSide, RecentMac, RecentMacs};
 use failover::{Host, trunk_hosts};
 use parking_lot::MutexGuard;
 use proto::v1;
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 use tokio::task::spawn_blocking;
+use tokio::time::timeout;
 
 use crate::state::{Shared, SiteView};
 
@@ -34,32 +35,44 @@ const LISTED: usize = 1 << 14;
 const BUCKETS: u64 = 512;
 
 /// MACs from the file and from other gateways, queued until the next scan.
-type Arrivals = Arc<Inbox<Vec<RecentMac>>>;
+#[derive(Default)]
+struct Arrivals {
+    macs: Inbox<Vec<RecentMac>>,
+    /// Starts that scan early: a takeover must not announce what a sibling's list has outdated.
+    due: Notify,
+}
+
+impl Arrivals {
+    fn put(&self, macs: Vec<RecentMac>) {
+        self.macs.put(macs);
+        self.due.notify_one();
+    }
+}
 
 /// Keeps the list of recent MACs up to date until the current runtime ends, and saves it in the folder `state`.
 ///
 /// # Errors
 /// The writer thread cannot be spawned.
 pub fn start(shared: &Arc<Shared>, cluster: &Cluster, state: &Path) -> io::Result<()> {
-    let (shared, arrivals) = (Arc::clone(shared), Arrivals::default());
+    let (shared, arrivals) = (Arc::clone(shared), Arc::<Arrivals>::default());
     let (load, loaded) = oneshot::channel();
     let copies = file::spawn(state, shared.clock, load)?;
     tokio::spawn(siblings::follow(Arc::clone(&shared), cluster.clone(), Arc::clone(&arrivals)));
     tokio::spawn(async move {
         // Load the saved MACs before the first scan, because a takeover can come within a second of startup and needs
         // them.
-        if let Ok(Ok(macs)) = tokio::time::timeout(LOAD, loaded).await {
+        if let Ok(Ok(macs)) = timeout(LOAD, loaded).await {
             arrivals.put(macs);
         }
         loop {
-            let (host, arrivals) = (Arc::clone(&shared), Arc::clone(&arrivals));
-            if let Ok(recent) = spawn_blocking(move || refresh(&host, &arrivals)).await {
+            let (host, queued) = (Arc::clone(&shared), Arc::clone(&arrivals));
+            if let Ok(recent) = spawn_blocking(move || refresh(&host, &queued)).await {
                 // If the writer thread is busy, skip this list: a later one will be written instead.
                 drop(copies.try_send(recent));
             }
             let entries = shared.learning.lock().learner.statistics().entries;
             let pause = SCAN + SCAN_PER_ENTRY * u32::try_from(entries).unwrap_or(u32::MAX);
-            tokio::time::sleep(pause.min(RecentMacs::LIFETIME / 2)).await;
+            _ = timeout(pause.min(RecentMacs::LIFETIME / 2), arrivals.due.notified()).await;
         }
     });
     Ok(())
@@ -87,7 +100,7 @@ fn siblings<'a>(site: &'a Topology, host: &Name) -> BTreeSet<&'a Name> {
 /// sibling that has just left the site still announces them.
 fn refresh(shared: &Shared, arrivals: &Arrivals) -> Arc<RecentMacs> {
     let site = shared.site();
-    let mut seen = arrivals.take().concat();
+    let mut seen = arrivals.macs.take().concat();
     if !siblings(&site.topology, &site.view.host).is_empty() {
         seen.extend(scan(shared));
     }

@@ -21,7 +21,7 @@ const OLD_RELEASE_INTERVAL: Duration = Duration::from_secs(60);
 const PAGE_SIZE: i32 = 10_000;
 
 /// Runs until the runtime ends. A read that fails is repeated after `SCAN`.
-pub(super) async fn follow(shared: Arc<Shared>, cluster: Cluster, arrivals: Arrivals) {
+pub(super) async fn follow(shared: Arc<Shared>, cluster: Cluster, arrivals: Arc<Arrivals>) {
     let mut read_at: BTreeMap<NodeId, Duration> = BTreeMap::new();
     let live = Arc::clone(shared.learning.lock().learner.live());
     loop {

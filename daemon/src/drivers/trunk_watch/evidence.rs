@@ -180,7 +180,7 @@ fn is_in_overlay(topology: &Topology, mode: RedundancyMode, location: &Location)
         MacSide::Overlay | MacSide::SiblingVm => true,
         // Under spanning tree, a server can be learned behind another gateway as if it were a VM.
         MacSide::Uncertain => mode == RedundancyMode::Lease,
-        MacSide::Vlan(_) => false,
+        MacSide::Vlan(_) | MacSide::LeftVlan => false,
     }
 }
 
