@@ -41,6 +41,8 @@ pub enum Step {
     Withdrawn,
     /// An operator deleted the entry.
     Deleted,
+    /// A new forwarder found that the MAC had left this place in the gap.
+    Corrected,
     /// A static entry replaced the entry.
     Overridden,
 }

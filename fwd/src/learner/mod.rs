@@ -527,6 +527,15 @@ impl Learner {
 
     /// Removes one learned MAC. Returns false if it was absent or is static.
     pub fn forget(&mut self, fid: Fid, mac: IndividualMac) -> bool {
+        self.remove_learned(fid, mac, Step::Deleted)
+    }
+
+    /// Like [`forget`](Self::forget), for a MAC that a standby trunk has heard in the gap before a takeover.
+    pub fn forget_moved(&mut self, fid: Fid, mac: IndividualMac) {
+        self.remove_learned(fid, mac, Step::Corrected);
+    }
+
+    fn remove_learned(&mut self, fid: Fid, mac: IndividualMac, step: Step) -> bool {
         let mac = mac.get().to_u64();
         if self.statics.contains_key(&(fid, mac)) {
             return false;
@@ -535,7 +544,7 @@ impl Learner {
         self.flapping.forget(fid, mac, &self.live.pins);
         self.journal.record(fid, mac, None);
         let Some(entry) = self.writer.remove(fid, mac) else { return false };
-        self.recorder.record_removed(self.image.as_deref(), &entry, Step::Deleted);
+        self.recorder.record_removed(self.image.as_deref(), &entry, step);
         true
     }
 

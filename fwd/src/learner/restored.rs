@@ -101,10 +101,20 @@ impl Learner {
             && self.restored.entries.contains_key(&(entry.fid, entry.mac))
     }
 
-    /// Returns the bridge port of a MAC's entry, if that is unconfirmed.
-    pub fn unconfirmed_at(&self, fid: Fid, mac: IndividualMac) -> Option<BridgePortId> {
-        let entry = self.writer.get(fid, mac.get().to_u64())?;
-        self.is_unconfirmed(&entry).then_some(entry.bridge_port)
+    /// Removes a MAC's entry if it is unconfirmed, and on a bridge port that `is_wrong`. Like the restore, this is in
+    /// neither the history nor the journal.
+    pub fn discard_unconfirmed(
+        &mut self,
+        fid: Fid,
+        mac: IndividualMac,
+        is_wrong: impl FnOnce(BridgePortId) -> bool,
+    ) {
+        let mac = mac.get().to_u64();
+        let entry = self.writer.get(fid, mac);
+        if entry.is_some_and(|entry| self.is_unconfirmed(&entry) && is_wrong(entry.bridge_port)) {
+            self.writer.remove(fid, mac);
+            self.restored.remove(fid, mac);
+        }
     }
 
     /// Returns the unconfirmed entries, which all other readers of the table leave out.

@@ -57,6 +57,10 @@ fn history_records_a_mac_from_learning_to_removal() {
         [Step::Moved(first.bridge_port, LearnCause::Frame), Step::Deleted]
     );
 
+    send_from(&mut bench, 1, A1);
+    bench.learner.forget_moved(first.fid, end_host(1));
+    assert_eq!(steps(&mut bench), [LEARNED, Step::Corrected]);
+
     bench.learner.apply_announcement(first.fid, end_host(2), Some(first.bridge_port));
     bench.learner.apply_announcement(first.fid, end_host(2), None);
     assert_eq!(steps(&mut bench), [Step::Learned(LearnCause::Announcement), Step::Withdrawn]);

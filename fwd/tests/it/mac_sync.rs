@@ -302,6 +302,21 @@ fn any_frame_makes_a_restored_mac_a_learned_one() {
 }
 
 #[test]
+fn only_an_unconfirmed_mac_is_discarded_and_that_is_no_news() {
+    let mut bench = bench();
+    restore(&mut bench, ANN, "a2");
+    send_from(&mut bench, NOW, FAR, A2);
+    changes(&mut bench);
+    let (fid, a2) = port(&bench, "a2");
+    for mac in [ANN, FAR] {
+        bench.learner.discard_unconfirmed(fid, end_host(mac), |at| at == a2);
+    }
+
+    assert_eq!((unconfirmed(&bench), changes(&mut bench)), (vec![], vec![]));
+    assert_eq!(learned_on(&bench, FAR), Some(a2));
+}
+
+#[test]
 fn announcement_wins_over_an_earlier_or_later_restore() {
     let mut bench = bench();
     restore(&mut bench, FAR, "a2");

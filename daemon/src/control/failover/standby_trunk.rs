@@ -104,7 +104,7 @@ fn correct(
         {
             continue;
         }
-        learner.forget(fid, mac);
+        learner.forget_moved(fid, mac);
         if correction == Correction::ToSegment {
             unplaced.push(Unplaced { trunk: trunk.name.clone(), link: link.clone(), mac });
         }

@@ -103,6 +103,7 @@ impl MacNamer {
             Step::Aged => (EventType::MacAged, Cause::Idle, None),
             Step::Withdrawn => (EventType::MacRemoved, Cause::Withdrawal, None),
             Step::Deleted => (EventType::MacRemoved, Cause::Request, None),
+            Step::Corrected => (EventType::MacRemoved, Cause::ForwarderChange, None),
             Step::Overridden => (EventType::MacRemoved, Cause::Static, None),
             Step::Flushed => {
                 let flush = self.flushes.get(&(fid, bridge_port))?;

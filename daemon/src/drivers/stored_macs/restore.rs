@@ -60,12 +60,10 @@ fn forget_contradicted(shared: &Shared) {
             return;
         }
         for one in slice {
-            if let Some(fid) = site.numbering.fid_of_bridge(&one.bridge, None)
-                && let Some(port) = learning.learner.unconfirmed_at(fid, one.mac)
-                && site.numbering.locate(fid, port).is_some_and(|at| one.side.contradicts(at.vid))
-            {
-                learning.learner.forget(fid, one.mac);
-            }
+            let Some(fid) = site.numbering.fid_of_bridge(&one.bridge, None) else { continue };
+            learning.learner.discard_unconfirmed(fid, one.mac, |port| {
+                site.numbering.locate(fid, port).is_some_and(|at| one.side.contradicts(at.vid))
+            });
         }
         MutexGuard::unlock_fair(learning);
     }
