@@ -5,7 +5,7 @@ ARG BASE=docker.io/library/debian:${SUITE}
 # The stage that has the packages: `compiled`, or `prebuilt` for those in target/debian.
 ARG PACKAGES
 
-FROM docker.io/library/rust:1.95.0-${SUITE} AS compiled
+FROM docker.io/library/rust:1.100.1-${SUITE} AS compiled
 COPY . /source
 RUN /source/scripts/package --output /packages && rm -rf /source/target
 

@@ -14,7 +14,7 @@ export PYTHONDONTWRITEBYTECODE=1 PYTHONPATH="$SLUICE_ROOT/scripts"
 # The system's Python has the system's packages; another one earlier in PATH need not.
 PYTHON=/usr/bin/python3
 
-NEXTEST_VERSION=0.9.143
+NEXTEST_VERSION=0.9.155
 
 # To build and to run: DPDK and its headers, a C compiler, libclang for the bindings.
 BUILD_PACKAGES=(libdpdk-dev libpcap-dev pkg-config gcc libc6-dev clang libclang-dev)
@@ -160,8 +160,9 @@ build_old_release() {
     rm -rf "$folder/source"
     mkdir -p "$folder/source"
     git archive "$commit" | tar -x -C "$folder/source"
-    # With this tree's profiles and choice of packages, it shares the dependencies that this tree has built. Its own
-    # crates have another version, and stay apart.
+    # With this tree's toolchain, profiles and choice of packages, it shares the dependencies that have not changed since.
+    # Its own crates have another version, and stay apart.
+    cp "$SLUICE_ROOT/rust-toolchain.toml" "$folder/source"
     local sections='/^\[/ { is_profile = /^\[profile\./ }'
     {
         git show "$commit:Cargo.toml" | awk "$sections !is_profile"

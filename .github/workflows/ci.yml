@@ -10,7 +10,7 @@ jobs:
   check:
     runs-on: ubuntu-24.04
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       # The lab makes namespaces and mounts, and needs a process 1 that reaps orphans.
       options: --privileged --init --shm-size 4g
     steps:
@@ -27,7 +27,7 @@ jobs:
       matrix:
         suite: [bookworm, trixie]
     runs-on: ubuntu-24.04
-    container: rust:1.95.0-${{ matrix.suite }}
+    container: rust:1.100.1-${{ matrix.suite }}
     steps:
       - uses: actions/checkout@v5
         with:

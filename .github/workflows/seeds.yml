@@ -16,7 +16,7 @@ jobs:
       matrix:
         options: ["--failover --weighted --seeds 200", "--seeds 2000"]
     runs-on: ubuntu-24.04
-    container: rust:1.95.0-bookworm
+    container: rust:1.100.1-bookworm
     steps:
       - uses: actions/checkout@v5
         with:

@@ -21,6 +21,7 @@ use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
 
 use clap::ColorChoice;
+use shared_features as _; // only for the Cargo features that it turns on
 
 use crate::args::Arguments;
 use crate::exit::Exit;

@@ -31,3 +31,6 @@ pub mod witness;
 pub use cluster_mac_sync as macs;
 pub use cluster_raft::node;
 pub use cluster_security as security;
+
+// Linked only for the Cargo features that it turns on.
+use shared_features as _;

@@ -16,7 +16,7 @@ use failover::paths::notice::{Notice, Secret};
 use failover::probing;
 use failover::switchover::digest;
 use failover::transit::Hello;
-use hmac::{Hmac, Mac as _};
+use hmac::{Hmac, KeyInit as _, Mac as _};
 use protocols::loop_detect::Probe;
 use sha2::{Digest as _, Sha256};
 use wire::ethernet::Header;

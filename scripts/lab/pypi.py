@@ -17,10 +17,10 @@ ENVIRONMENTS = {
     "judges": (_GRPC, "openapi-spec-validator==0.9.0"),
     # Builds, type-checks and runs the package in `python`.
     "client": (*tomllib.loads((_CLIENT / "pyproject.toml").read_text())["build-system"]["requires"], _GRPC,
-               "googleapis-common-protos==1.76.0", "types-grpcio==1.85.0.20261028", "types-protobuf==7.37.0.20261227"),
-    "ansible": ("ansible-core==2.19.4",),
+               "googleapis-common-protos==1.76.0", "types-grpcio==1.86.1.20261226", "types-protobuf==7.37.0.20261227"),
+    "ansible": ("ansible-core==2.19.15",),
     # Neutron imports eventlet without declaring it.
-    "openstack": ("neutron==29.0.0", "networking-l2gw==22.0.0", "networking-baremetal==8.1.0", "python-openstackclient==10.5.0",
+    "openstack": ("neutron==29.0.0", "networking-l2gw==22.0.0", "networking-baremetal==8.1.0", "python-openstackclient==10.8.0",
                   "networking-generic-switch==10.2.0", "pymysql==1.2.4", "pyuwsgi==2.0.31", "eventlet==0.41.4", _GRPC,
                   "googleapis-common-protos==1.76.0"),
 }

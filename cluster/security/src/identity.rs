@@ -326,6 +326,8 @@ fn wall(seconds: i64) -> Result<WallTime, BadIdentity> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     const CLUSTER: &str = "000102030405060708090a0b0c0d0e0f";
@@ -373,7 +375,7 @@ mod tests {
         ] {
             let refused = MemberIdentity::from_uri(&odd);
 
-            assert!(matches!(refused, Err(BadIdentity::BadUri(..))), "{odd}: {refused:?}");
+            assert_matches!(refused, Err(BadIdentity::BadUri(..)), "{odd}: {refused:?}");
         }
     }
 

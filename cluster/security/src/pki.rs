@@ -15,7 +15,7 @@ use bridge_model::replicated::{ClusterId, Replacement, Rotation, WallTime};
 use bridge_model::text::Quoted;
 use proto::failure::Failure;
 use proto::v1::ErrorReason;
-use rand::RngCore as _;
+use rand::Rng as _;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName,
     DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, SanType, SerialNumber,

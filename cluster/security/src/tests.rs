@@ -11,7 +11,6 @@ use bridge_model::replicated::{
     ApiRole, ClusterId, NodeId, Purpose, Replicated, Scope, Token, Tokens, WallTime,
 };
 use futures_util::StreamExt as _;
-use rustls::crypto::ring;
 use rustls::version::TLS13;
 use rustls::{ClientConfig, ServerConfig};
 use rustls_pki_types::ServerName;
@@ -116,7 +115,7 @@ impl Site {
 
 fn connector(trusted: &Ca, own: Option<&Issued>) -> Arc<ClientConfig> {
     let roots = reload::roots([trusted.certificate().clone()]).unwrap();
-    let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let builder = ClientConfig::builder_with_provider(tls::provider())
         .with_protocol_versions(&[&TLS13])
         .unwrap()
         .with_root_certificates(roots);

@@ -36,6 +36,10 @@ const HTTP1: &[u8] = b"http/1.1";
 /// The suffix of [`explain`] for a certificate that was refused for its dates.
 pub const COMPARE_CLOCKS: &str = "compare the clocks of both hosts";
 
+#[expect(
+    deprecated,
+    reason = "ring lacks post-quantum key exchange, but aws-lc is a far longer build"
+)]
 pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }

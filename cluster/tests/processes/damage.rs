@@ -7,7 +7,7 @@ use std::path::Path;
 
 use proto::failure::Failure;
 use proto::v1::{self, ErrorReason};
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use crate::figures;
 use crate::trio::{Trio, join, until};

@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use crate::load::Load;
 use crate::trio::Trio;

@@ -134,7 +134,7 @@ fn row(count: u16, how: &str, answered: Option<Duration>, all: Duration, each: &
     let at = format!("{count} links");
     let target = (how == "one Apply" && count == 4094).then_some(1000.0);
     figures::note(["P12", how, &at], "milliseconds", &[all.as_secs_f64() * 1000.0], target);
-    let answered = answered.map(ms).unwrap_or_default();
+    let answered = answered.map_or_default(ms);
     println!(
         "| {count} | {how} | {answered} ms | **{} ms** | {rate:.0} | {each} | {} |",
         ms(all),

@@ -21,12 +21,12 @@ pub use driver::{remove_mirror, run};
 pub fn parse_all(bytes: &[u8]) -> usize {
     let mut next_hops = netlink::decode::NextHops::default();
     netlink::decode::messages(bytes).for_each(|message| next_hops.add(message.payload()));
-    let is_understood = |(kind, payload)| {
+    let is_understood = |kind, payload: &[u8]| {
         netlink::decode::notice(kind, payload).is_some()
             || netlink::decode::route(payload, &next_hops).is_some()
     };
     let messages = netlink::decode::messages(bytes);
-    messages.filter(|message| is_understood((message.message_type(), message.payload()))).count()
+    messages.filter(|message| is_understood(message.message_type(), message.payload())).count()
         + vty::neighbors(bytes).map_or(0, |neighbors| neighbors.len())
         + vty::routes::learned(bytes).len()
         + vty::segments::parse_all(bytes)

@@ -44,6 +44,10 @@ impl Keys {
         }
         let key = PrivateKeyDer::from_pem_file(&self.private_key)
             .map_err(|error| unusable(&self.private_key, &error))?;
+        #[expect(
+            deprecated,
+            reason = "ring lacks post-quantum key exchange, but aws-lc is a far longer build"
+        )]
         let provider = Arc::new(crypto::ring::default_provider());
         let verifier = CaVerifier { roots, algorithms: provider.signature_verification_algorithms };
         ClientConfig::builder_with_provider(provider)

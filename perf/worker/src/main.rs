@@ -78,7 +78,7 @@ fn forward(isa: Isa) -> Result<u64, Failure> {
 fn write_capture<'f>(file: &Path, frames: impl Iterator<Item = &'f [u8]>) -> Result<(), Failure> {
     let mut writer = PcapWriter::new(Vec::new())?;
     for frame in frames {
-        writer.write_packet(&PcapPacket::new(Duration::ZERO, frame.len().try_into()?, frame))?;
+        writer.write_packet(&PcapPacket::new(Duration::ZERO, frame.len().try_into()?, frame)?)?;
     }
-    Ok(std::fs::write(file, writer.into_writer())?)
+    Ok(std::fs::write(file, writer.into_inner())?)
 }

@@ -215,7 +215,7 @@ fn pcap_receives_from_one_file_and_writes_to_another() {
     for frame in &frames {
         let length = u32::try_from(frame.len()).unwrap();
         let time = std::time::Duration::ZERO;
-        writer.write_packet(&PcapPacket::new(time, length, frame)).unwrap();
+        writer.write_packet(&PcapPacket::new(time, length, frame).unwrap()).unwrap();
     }
     drop(writer);
     let text = format!(
@@ -235,7 +235,7 @@ fn pcap_receives_from_one_file_and_writes_to_another() {
     let mut reader = PcapReader::new(File::open(&tx).unwrap()).unwrap();
     let mut written = Vec::new();
     while let Some(packet) = reader.next_packet() {
-        written.push(packet.unwrap().data.to_vec());
+        written.push(packet.unwrap().data().to_vec());
     }
     assert_eq!(written, frames);
     assert!(written.iter().all(|frame| is_ours(frame)));

@@ -54,7 +54,13 @@ impl Replay {
     /// Adds the state to the digest, in the form that snapshots store and `cluster hash` compares.
     fn checkpoint(&mut self) -> String {
         self.digest.update(encode_state(&self.state));
-        format!("{:x}", self.digest.clone().finalize())
+        self.digest
+            .clone()
+            .finalize()
+            .iter()
+            .map(|byte| format!("{byte:02x}"))
+            .collect::<Vec<_>>()
+            .concat()
     }
 
     /// Applies `entries.yaml`, and checks each answer.

@@ -23,13 +23,7 @@ pub(super) fn scan(before: &Topology, text: &str, values_max: usize) -> Result<(
     let (mut depth, mut list, mut values) = (0_usize, None::<usize>, 0);
     let options = granit_parser::options! { emit_comments: false };
     for (event, _) in Parser::new_from_str_with_options(text, options).map_while(Result::ok) {
-        let is_value = matches!(
-            event,
-            Event::Scalar(..)
-                | Event::Alias(..)
-                | Event::MappingStart(..)
-                | Event::SequenceStart(..)
-        );
+        let is_value = event.is_node();
         values += usize::from(is_value);
         if values > values_max {
             return Err(Excess::DocumentValues);
@@ -39,13 +33,13 @@ pub(super) fn scan(before: &Topology, text: &str, values_max: usize) -> Result<(
             COUNT_LIMITS[list].check(before, counts[list])?;
         }
         match event {
-            Event::Scalar(key, ..) if depth == 1 => {
+            Event::Scalar { value: key, .. } if depth == 1 => {
                 // Each entry of `vlans` is at least one VLAN link.
                 let key = if key == "vlans" { Kind::VlanLink.collection() } else { &*key };
                 list = COUNT_LIMITS.iter().position(|of| of.kind.collection() == key);
             }
-            Event::MappingStart(..) | Event::SequenceStart(..) => depth += 1,
-            Event::MappingEnd | Event::SequenceEnd => depth = depth.saturating_sub(1),
+            Event::MappingStart { .. } | Event::SequenceStart { .. } => depth += 1,
+            Event::MappingEnd { .. } | Event::SequenceEnd { .. } => depth = depth.saturating_sub(1),
             _ => {}
         }
     }

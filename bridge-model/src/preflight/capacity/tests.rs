@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use super::*;
 use crate::topology::{AccessPort, Binding, Tunnel, TunnelZone};
 
@@ -87,7 +89,7 @@ fn oversized_object_is_named_in_error() {
 #[test]
 fn site_over_document_size_limit_may_only_shrink() {
     let (large, larger) = (tunnels(65, 8000), tunnels(66, 8000));
-    assert!(matches!(check(&Topology::default(), &large), Err(Excess::SiteSize { .. })));
+    assert_matches!(check(&Topology::default(), &large), Err(Excess::SiteSize { .. }));
     assert_eq!(check(&larger, &large), Ok(()));
 }
 

@@ -78,17 +78,17 @@ impl Builder {
 
     pub(super) fn add(&mut self, event: Event<'_>, location: Location) -> Built<()> {
         match event {
-            Event::Scalar(text, style, anchor, tag) => {
-                self.scalar(location, text.into_owned(), style, tag.as_deref(), anchor)
+            Event::Scalar { value, style, anchor_id, tag, .. } => {
+                self.scalar(location, value.into_owned(), style, tag.as_deref(), anchor_id)
             }
-            Event::SequenceStart(_, anchor, _) => {
-                self.begin(location, anchor, Content::List(Vec::new()))
+            Event::SequenceStart { anchor_id, .. } => {
+                self.begin(location, anchor_id, Content::List(Vec::new()))
             }
-            Event::MappingStart(_, anchor, _) => {
-                self.begin(location, anchor, Content::Map(Mapping::default()))
+            Event::MappingStart { anchor_id, .. } => {
+                self.begin(location, anchor_id, Content::Map(Mapping::default()))
             }
-            Event::SequenceEnd | Event::MappingEnd => self.end(),
-            Event::Alias(anchor) => self.alias(location, anchor),
+            Event::SequenceEnd { .. } | Event::MappingEnd { .. } => self.end(),
+            Event::Alias { anchor_id, .. } => self.alias(location, anchor_id),
             _ => Ok(()),
         }
     }
@@ -105,7 +105,7 @@ impl Builder {
         let values = 1 + text.matches(',').count();
         self.count(&location, values)?;
         let is_tagged = |name: &str| tag.is_some_and(|tag| is_standard_tag(tag, name));
-        let is_plain = style == ScalarStyle::Plain && !is_tagged("str");
+        let is_plain = matches!(style, ScalarStyle::Plain { .. }) && !is_tagged("str");
         let mapping = self.innermost_mapping();
         let is_key = mapping.as_ref().is_some_and(|mapping| mapping.key.is_none());
         // Check only keys and list items for stray pasted content, because a mapping's value may be free text.

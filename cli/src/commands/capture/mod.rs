@@ -144,7 +144,7 @@ fn request(given: &Capture) -> CaptureRequest {
     CaptureRequest {
         ports: given.port.clone(),
         interfaces: given.interface.clone(),
-        vlans: given.vlan.as_ref().map(resource::ranges).unwrap_or_default(),
+        vlans: given.vlan.as_ref().map_or_default(resource::ranges),
         bridge: given.bridge.clone().unwrap_or_default(),
         direction: TrafficDirection::from(given.direction).into(),
         drop_reasons: given.drop_reason.iter().cloned().chain(any).collect(),

@@ -5,20 +5,19 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bridge_model::catalog::reason::DropReason;
-use pcap_file::pcapng::PcapNgWriter;
 use pcap_file::pcapng::blocks::enhanced_packet::{EnhancedPacketBlock, EnhancedPacketOption};
 use pcap_file::pcapng::blocks::interface_description::{
-    InterfaceDescriptionBlock, InterfaceDescriptionOption,
+    InterfaceDescriptionBlock, InterfaceDescriptionOption, InterfaceTsResolution,
 };
 use pcap_file::pcapng::blocks::interface_statistics::{
     InterfaceStatisticsBlock, InterfaceStatisticsOption,
 };
+use pcap_file::pcapng::blocks::opt_common::{CommonOption, UnknownOption};
 use pcap_file::pcapng::blocks::section_header::{SectionHeaderBlock, SectionHeaderOption};
-use pcap_file::{DataLink, Endianness, PcapResult};
+use pcap_file::pcapng::{PcapNgWriteError, PcapNgWriter};
+use pcap_file::{DataLink, Endianness};
 use proto::v1::{CapturedFrame, TrafficDirection};
 
-/// `if_tsresol`: time stamps are nanoseconds.
-const NANOSECONDS: u8 = 9;
 /// The direction bits of pcapng's `epb_flags` option, for received and for sent frames.
 const INBOUND: u32 = 1;
 const OUTBOUND: u32 = 2;
@@ -50,7 +49,7 @@ struct Port {
 
 impl Pcapng {
     /// A capture of `host`, of at most `size` bytes.
-    pub(super) fn new(host: &str, size: u64) -> PcapResult<Self> {
+    pub(super) fn new(host: &str, size: u64) -> Result<Self, PcapNgWriteError> {
         let program = concat!("sluice ", env!("CARGO_PKG_VERSION"));
         let section = SectionHeaderBlock {
             // Wireshark reads only its native byte order from a pipe.
@@ -75,7 +74,7 @@ impl Pcapng {
     }
 
     /// Appends a frame. Returns false if it would exceed the size limit.
-    pub(super) fn add(&mut self, frame: &CapturedFrame) -> PcapResult<bool> {
+    pub(super) fn add(&mut self, frame: &CapturedFrame) -> Result<bool, PcapNgWriteError> {
         let reserved = self.writer.get_ref().len() + self.ports.len() * STATISTICS_LEN;
         if reserved + frame.octets.len() + FRAME_OVERHEAD > self.room {
             return Ok(false);
@@ -84,7 +83,6 @@ impl Pcapng {
         let (seconds, nanos) = (time.seconds.try_into(), time.nanos.try_into());
         self.last_time = Duration::new(seconds.unwrap_or(0), nanos.unwrap_or(0));
         let interface_id = self.count(&frame.port, 1)?;
-        let start = self.writer.get_ref().len();
         self.writer.write_pcapng_block(EnhancedPacketBlock {
             interface_id,
             timestamp: self.last_time,
@@ -92,14 +90,14 @@ impl Pcapng {
             data: Cow::Borrowed(&frame.octets),
             options: options(frame),
         })?;
-        if !frame.drop_reason.is_empty() {
-            append_verdict(self.writer.get_mut(), start, &frame.drop_reason);
-        }
         Ok(true)
     }
 
     /// Appends a statistics block for each port. `missed` counts the frames that were not captured, keyed by port name.
-    pub(super) fn finish(&mut self, missed: &BTreeMap<String, u64>) -> PcapResult<()> {
+    pub(super) fn finish(
+        &mut self,
+        missed: &BTreeMap<String, u64>,
+    ) -> Result<(), PcapNgWriteError> {
         for port in missed.keys() {
             self.count(port, 0)?;
         }
@@ -107,8 +105,7 @@ impl Pcapng {
         if self.ports.is_empty() {
             self.count(&self.host.clone(), 0)?;
         }
-        // pcapng stores a timestamp's high 32 bits first, but pcap-file writes a plain `u64`, so swap the halves.
-        let timestamp = u64::try_from(self.last_time.as_nanos()).unwrap_or(0).rotate_left(32);
+        let timestamp = self.last_time;
         for (name, &Port { interface_id, frames }) in &self.ports {
             let missed = missed.get(name).copied().unwrap_or(0);
             let options = vec![
@@ -123,7 +120,7 @@ impl Pcapng {
     }
 
     /// Counts frames for a port and returns its interface id. Writes the interface description on first use.
-    fn count(&mut self, name: &str, frames: u64) -> PcapResult<u32> {
+    fn count(&mut self, name: &str, frames: u64) -> Result<u32, PcapNgWriteError> {
         if let Some(port) = self.ports.get_mut(name) {
             port.frames += frames;
             return Ok(port.interface_id);
@@ -131,7 +128,7 @@ impl Pcapng {
         let options = vec![
             InterfaceDescriptionOption::IfName(name.into()),
             InterfaceDescriptionOption::IfDescription(format!("{name} on {}", self.host).into()),
-            InterfaceDescriptionOption::IfTsResol(NANOSECONDS),
+            InterfaceDescriptionOption::IfTsResol(InterfaceTsResolution::NANO),
         ];
         let linktype = DataLink::ETHERNET;
         self.writer.write_pcapng_block(InterfaceDescriptionBlock {
@@ -155,26 +152,13 @@ fn options(frame: &CapturedFrame) -> Vec<EnhancedPacketOption<'static>> {
             // Unknown drop reason from a newer daemon.
             Err(_) => format!("drop {reason}"),
         };
-        options.push(EnhancedPacketOption::Comment(comment.into()));
+        let value = [&[HARDWARE_VERDICT], reason.as_bytes()].concat().into();
+        let verdict = CommonOption::Unknown(UnknownOption { code: VERDICT, value });
+        options.extend(
+            [CommonOption::Comment(comment.into()), verdict].map(EnhancedPacketOption::Common),
+        );
     }
     options
-}
-
-/// Appends the verdict option, which pcap-file cannot write, to the last block. That block begins at `start` and must
-/// already have options.
-fn append_verdict(blocks: &mut Vec<u8>, start: usize, reason: &str) {
-    const END_OF_OPTIONS: [u8; 4] = [0; 4];
-    let Ok(value_len) = u16::try_from(1 + reason.len()) else { return };
-    // A block stores its length after its type, and again at its end.
-    blocks.truncate(blocks.len() - END_OF_OPTIONS.len() - size_of::<u32>());
-    blocks.extend([VERDICT, value_len].into_iter().flat_map(u16::to_le_bytes));
-    blocks.push(HARDWARE_VERDICT);
-    blocks.extend(reason.bytes());
-    blocks.resize(blocks.len().next_multiple_of(4), 0);
-    blocks.extend(END_OF_OPTIONS);
-    let len = u32::try_from(blocks.len() + size_of::<u32>() - start).unwrap_or(0).to_le_bytes();
-    blocks.extend(len);
-    blocks[start + 4..start + 8].copy_from_slice(&len);
 }
 
 #[cfg(test)]
@@ -197,7 +181,7 @@ mod tests {
 
     fn blocks(bytes: &[u8]) -> Vec<Block<'static>> {
         let mut reader = PcapNgReader::new(bytes).unwrap();
-        std::iter::from_fn(|| reader.next_block().map(|it| it.unwrap().into_owned())).collect()
+        std::iter::from_fn(|| reader.next_block().map(|it| it.unwrap().0.into_owned())).collect()
     }
 
     #[test]
@@ -225,11 +209,17 @@ mod tests {
         assert_eq!(received.options[0], EnhancedPacketOption::Flags(INBOUND));
         assert_eq!(dropped.options[0], EnhancedPacketOption::Flags(OUTBOUND));
         let comment = format!("drop tx_full: {}", DropReason::TxFull.meaning());
-        assert!(dropped.options.contains(&EnhancedPacketOption::Comment(comment.into())));
-        let Some(EnhancedPacketOption::Unknown(verdict)) = dropped.options.last() else { panic!() };
+        assert_eq!(
+            dropped.options[1],
+            EnhancedPacketOption::Common(CommonOption::Comment(comment.into()))
+        );
+        let EnhancedPacketOption::Common(CommonOption::Unknown(verdict)) = &dropped.options[2]
+        else {
+            panic!()
+        };
         assert_eq!((verdict.code, &*verdict.value), (VERDICT, &b"\0tx_full"[..]));
         assert!(of_t1.options.contains(&InterfaceStatisticsOption::IsbUsrDeliv(2)));
-        assert_eq!(of_t2.interface_id, 1);
+        assert_eq!((of_t2.interface_id, of_t2.timestamp), (1, Duration::new(7, 9)));
         assert!(of_t2.options.contains(&InterfaceStatisticsOption::IsbIfDrop(5)));
     }
 

@@ -142,7 +142,7 @@ impl Sink {
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "it is given to `map_err`")]
-fn unencodable(error: pcap_file::PcapError) -> Failure {
+fn unencodable(error: pcap_file::pcapng::PcapNgWriteError) -> Failure {
     Failure::Encode { format: "pcapng", reason: error.to_string() }
 }
 

@@ -111,7 +111,8 @@ fn in_pcapng(input: impl Read, number: u64) -> Result<Record, Problem> {
     let mut reader = PcapNgReader::new(input).map_err(|_| Problem::Format)?;
     let mut passed = 0;
     while let Some(block) = reader.next_block() {
-        let (interface, data, len) = match block.map_err(|_| Problem::Damaged(passed))? {
+        let (block, state) = block.map_err(|_| Problem::Damaged(passed))?;
+        let (interface, data, len) = match block {
             Block::EnhancedPacket(it) => (it.interface_id, it.data, it.original_len),
             Block::Packet(it) => (it.interface_id.into(), it.data, it.original_len),
             Block::SimplePacket(it) => (0, it.data, it.original_len),
@@ -119,11 +120,10 @@ fn in_pcapng(input: impl Read, number: u64) -> Result<Record, Problem> {
         };
         passed += 1;
         if passed == number {
-            let bytes = data.into_owned();
             let interface =
-                usize::try_from(interface).ok().and_then(|at| reader.interfaces().get(at));
+                usize::try_from(interface).ok().and_then(|at| state.interfaces().get(at));
             let interface = interface.ok_or(Problem::Damaged(passed - 1))?;
-            return Record::new(interface.linktype, &bytes, len);
+            return Record::new(interface.linktype, &data, len);
         }
     }
     Err(Problem::Missing(passed))

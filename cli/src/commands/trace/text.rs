@@ -71,7 +71,7 @@ fn label(text: &mut String, label: &str, line: &str) {
 
 fn stages(text: &mut String, hop: &Hop, style: Style) {
     let Some(trace) = &hop.trace else { return };
-    let from = hop.from.as_ref().map(|from| format!(", from {from}")).unwrap_or_default();
+    let from = hop.from.as_ref().map_or_default(|from| format!(", from {from}"));
     _ = writeln!(
         text,
         "\n{}",

@@ -13,7 +13,7 @@ use futures_util::stream::FuturesUnordered;
 use openraft::ServerState;
 use proto::cluster::{PreVoteRequest, peer_request, peer_response};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::Instant;
 
 use super::shared::{Metrics, Shared, is_quorum};

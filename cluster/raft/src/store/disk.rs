@@ -164,7 +164,7 @@ fn write_snapshot(
     table: &mut redb::Table<'_, u64, &'static [u8]>,
     snapshot: &Snapshot,
 ) -> Result<(), redb::Error> {
-    table.retain_in::<u64, _>(.., |_, _| false)?;
+    table.retain_in(.., |_, _| false)?;
     let head = cluster::SnapshotRequest {
         vote: None,
         last: snapshot.last.as_ref().map(log_id_to_proto),

@@ -116,7 +116,7 @@ impl Faults {
                 StoreError::Newer { path: self.path.to_path_buf(), found, known }
             }
             Damage::Redb(
-                why @ (redb::Error::TableDoesNotExist(_) | redb::Error::TableTypeMismatch { .. }),
+                why @ (redb::Error::TableDoesNotExist(_) | redb::Error::TableTypeMismatch(_)),
             ) => self.damaged(why.to_string()),
             Damage::Redb(why) => self.of("read it", why),
         }

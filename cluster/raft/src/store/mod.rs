@@ -155,8 +155,7 @@ impl Store {
         if is_new {
             sync_folder(path).map_err(|why| faults.of_io("make it", &why))?;
         }
-        let backend = FileBackend::new(file).map_err(|why| faults.of("open it", why.into()))?;
-        Self::open_on(backend, path, execution)
+        Self::open_on(FileBackend::new(file), path, execution)
     }
 
     /// Opens the store on any backend. `path` is used only in messages.

@@ -75,7 +75,7 @@ impl<B: StorageBackend> Sealed<B> {
     }
 
     /// Inspects the file on the first call, and returns the cached result afterwards.
-    fn inspect(&self) -> io::Result<()> {
+    fn inspect(&self) -> Result<(), BackendError> {
         let mut inspection = self.report.0.lock();
         if !inspection.done {
             let found = self.check_header()?;
@@ -85,7 +85,7 @@ impl<B: StorageBackend> Sealed<B> {
         inspection.findings.damage.as_ref().map_or(Ok(()), |why| Err(damaged(why)))
     }
 
-    fn check_header(&self) -> io::Result<Findings> {
+    fn check_header(&self) -> Result<Findings, BackendError> {
         let mut findings = Findings::default();
         let length = self.inner.len()?;
         if length == 0 {
@@ -124,7 +124,7 @@ impl<B: StorageBackend> Sealed<B> {
         Ok(findings)
     }
 
-    fn is_blank_from(&self, start: usize, length: u64) -> io::Result<bool> {
+    fn is_blank_from(&self, start: usize, length: u64) -> Result<bool, BackendError> {
         let mut buffer = vec![0; STRIDE];
         let mut at = start as u64;
         while at < length {
@@ -144,30 +144,30 @@ fn compute_seal(sector: &[u8; SECTOR]) -> [u8; 4] {
     crc32c::crc32c(&sector[..HEADER]).to_le_bytes()
 }
 
-fn damaged(why: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, why.to_owned())
+fn damaged(why: &str) -> BackendError {
+    io::Error::new(io::ErrorKind::InvalidData, why.to_owned()).into()
 }
 
 impl<B: StorageBackend> StorageBackend for Sealed<B> {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.inspect()?;
         self.inner.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.inspect()?;
         self.inner.read(offset, out)
     }
 
-    fn set_len(&self, length: u64) -> io::Result<()> {
+    fn set_len(&self, length: u64) -> Result<(), BackendError> {
         self.inner.set_len(length)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         self.inner.sync_data()
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let start = match usize::try_from(offset) {
             Ok(start) if start < SECTOR => start,
             _ => return self.inner.write(offset, data),
@@ -187,7 +187,7 @@ impl<B: StorageBackend> StorageBackend for Sealed<B> {
         Ok(())
     }
 
-    fn close(&self) -> io::Result<()> {
+    fn close(&self) -> Result<(), BackendError> {
         self.inner.close()
     }
 

@@ -13,8 +13,8 @@ use std::io;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use rand::Rng;
-use redb::StorageBackend;
+use rand::{Rng, RngExt as _};
+use redb::{BackendError, StorageBackend};
 
 const SECTOR: u64 = super::sealed::SECTOR as u64;
 
@@ -213,12 +213,12 @@ impl Pending {
 }
 
 impl SimBackend {
-    fn with<T>(&self, work: impl FnOnce(&mut Drive) -> io::Result<T>) -> io::Result<T> {
+    fn with<T>(&self, work: impl FnOnce(&mut Drive) -> io::Result<T>) -> Result<T, BackendError> {
         let mut drive = self.drive.lock();
         if drive.run == self.run {
-            work(&mut drive)
+            Ok(work(&mut drive)?)
         } else {
-            Err(io::Error::other("the machine has crashed"))
+            Err(io::Error::other("the machine has crashed").into())
         }
     }
 }
@@ -230,11 +230,11 @@ impl fmt::Debug for SimBackend {
 }
 
 impl StorageBackend for SimBackend {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.with(|drive| Ok(drive.current.len() as u64))
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.with(|drive| {
             let start = usize::try_from(offset).unwrap_or(usize::MAX);
             let piece = drive.current.get(start..start.saturating_add(out.len()));
@@ -243,7 +243,7 @@ impl StorageBackend for SimBackend {
         })
     }
 
-    fn set_len(&self, length: u64) -> io::Result<()> {
+    fn set_len(&self, length: u64) -> Result<(), BackendError> {
         self.with(|drive| {
             if drive.full && length > drive.current.len() as u64 {
                 return Err(io::ErrorKind::StorageFull.into());
@@ -253,7 +253,7 @@ impl StorageBackend for SimBackend {
         })
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         while self.drive.lock().holds_sync {
             std::thread::sleep(std::time::Duration::from_millis(1));
         }
@@ -271,7 +271,7 @@ impl StorageBackend for SimBackend {
         })
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.with(|drive| {
             drive.counts.writes += 1;
             if drive.full {

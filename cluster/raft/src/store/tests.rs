@@ -1,5 +1,6 @@
 //! Tests of the store under crashes, corruption and I/O errors.
 
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
@@ -7,7 +8,7 @@ use std::sync::mpsc;
 
 use openraft::{CommittedLeaderId, EntryPayload};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::sim_disk::{SimBackend, SimDisk};
 use super::*;
@@ -117,7 +118,7 @@ fn store_of_another_member_is_rejected() {
     assert_eq!(store.set_identity(identity()), Ok(()));
     let other = Identity { node: NodeId(4), ..identity() };
     let refused = store.set_identity(other).unwrap_err();
-    assert!(matches!(refused, StoreError::Foreign { .. }), "{refused}");
+    assert_matches!(refused, StoreError::Foreign { .. }, "{refused}");
     assert_eq!(store.identity(), Some(identity()));
 }
 
@@ -248,7 +249,7 @@ fn newer_store_format_is_rejected() {
     disk::set_format(&database, disk::FORMAT + 1).unwrap();
     drop(database);
     let refused = reopen(&disk).unwrap_err();
-    assert!(matches!(refused, StoreError::Newer { found: 2, known: 1, .. }), "{refused}");
+    assert_matches!(refused, StoreError::Newer { found: 2, known: 1, .. }, "{refused}");
 }
 
 #[test]
@@ -307,7 +308,7 @@ fn truncated_file_is_rejected() {
         let disk = SimDisk::from_image(image.clone());
         disk.cut(length);
         let refused = reopen(&disk).unwrap_err();
-        assert!(matches!(refused, StoreError::Damaged { .. }), "{length}: {refused}");
+        assert_matches!(refused, StoreError::Damaged { .. }, "{length}: {refused}");
     }
 }
 
@@ -335,10 +336,10 @@ fn failed_sync_is_not_retried_and_loses_no_acknowledged_write() {
     let store = open(disk.attach()).unwrap();
     let before = observe(&store);
     disk.fail_syncs(true);
-    assert!(matches!(append(&store, [entry(2, 140)]), Err(StoreError::Io { .. })));
+    assert_matches!(append(&store, [entry(2, 140)]), Err(StoreError::Io { .. }));
     disk.fail_syncs(false);
     let syncs = disk.counts().syncs;
-    assert!(matches!(append(&store, [entry(2, 140)]), Err(StoreError::Io { .. })));
+    assert_matches!(append(&store, [entry(2, 140)]), Err(StoreError::Io { .. }));
     assert_eq!(disk.counts().syncs, syncs);
     drop(store);
     assert_eq!(reopen(&disk), Ok(before));

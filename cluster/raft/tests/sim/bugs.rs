@@ -1,14 +1,13 @@
 //! Deliberately planted bugs, which show that the invariant checks detect them.
 
 use std::fmt;
-use std::io;
 
 use cluster_raft::adapter::log_store::LogStore;
 use cluster_raft::store::Store;
 use cluster_raft::store::sim_disk::SimBackend;
 use cluster_raft::types::convert::Vote;
 use openraft::storage::RaftLogStorage as _;
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Bug {
@@ -41,25 +40,25 @@ impl fmt::Debug for SkippedSyncs {
 }
 
 impl StorageBackend for SkippedSyncs {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.inner.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.inner.read(offset, out)
     }
 
-    fn set_len(&self, length: u64) -> io::Result<()> {
+    fn set_len(&self, length: u64) -> Result<(), BackendError> {
         self.inner.set_len(length)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         let mut syncs = self.syncs.lock();
         *syncs += 1;
         if syncs.is_multiple_of(40) { self.inner.sync_data() } else { Ok(()) }
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.inner.write(offset, data)
     }
 }

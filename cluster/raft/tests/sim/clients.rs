@@ -9,7 +9,7 @@ use bridge_model::topology::{Bridge, GatewayBridge, Kind, LinkKey, ObjectRef, Vl
 use bridge_model::types::VlanId;
 use proto::failure::Failure;
 use proto::v1::ErrorReason as Reason;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 
 use crate::bugs::Bug;

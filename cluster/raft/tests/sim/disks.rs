@@ -12,7 +12,7 @@ use bridge_model::topology::Bridge;
 use cluster_raft::node::Diskless;
 use cluster_raft::store::Identity;
 use cluster_raft::store::sim_disk::SimDisk;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use tokio::time::{Instant, sleep};
 

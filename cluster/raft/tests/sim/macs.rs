@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use proto::cluster::{
     GossipRequest, GossipResponse, PeerRequest, PeerResponse, peer_request, peer_response,
 };
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use tokio::time::Instant;
 

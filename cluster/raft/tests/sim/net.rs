@@ -9,7 +9,7 @@ use cluster_raft::transport::{CallError, Callee, Handler, Transport};
 use parking_lot::Mutex;
 use prost::Message as _;
 use proto::cluster::{PeerRequest, PeerResponse, peer_request};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use tokio::sync::oneshot;
 use tokio::time::Instant;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use cluster_raft::node::Timing;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 /// Independent random streams, so that changing one component does not alter the random numbers that the others draw.
 #[derive(Clone, Copy, Debug)]

@@ -10,7 +10,7 @@ use bridge_model::replicated::{MemberRole, Record};
 use cluster_raft::adapter::log_store::LogStore;
 use cluster_raft::store::Store;
 use openraft::RaftLogReader as _;
-use rand::Rng as _;
+use rand::RngExt as _;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 

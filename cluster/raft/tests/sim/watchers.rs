@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::types::Revision;
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use crate::plan::{Stream, rng};
 use crate::world::World;

@@ -63,7 +63,7 @@ fn step(step: &Step) -> Vec<String> {
 }
 
 fn static_mac(bridge: &str, mac: &str, vid: Option<u32>) -> String {
-    let vid = vid.map(|vid| format!("/{vid}")).unwrap_or_default();
+    let vid = vid.map_or_default(|vid| format!("/{vid}"));
     format!("staticMacs/{bridge}/{mac}{vid}")
 }
 

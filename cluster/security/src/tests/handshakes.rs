@@ -1,5 +1,7 @@
 //! Tests of which peers pass the TLS handshake.
 
+use std::assert_matches;
+
 use super::*;
 
 #[tokio::test]
@@ -47,7 +49,7 @@ async fn peer_without_certificate_completes_handshake_but_is_not_a_member() {
 
     let accepted = accepted.unwrap();
     connected.unwrap();
-    assert!(matches!(accepted.origin(), Origin::Anonymous(_)));
+    assert_matches!(accepted.origin(), Origin::Anonymous(_));
     let refused = accepted.origin().member(CLUSTER).unwrap_err();
     assert_eq!(refused.code, tonic::Code::Unauthenticated);
     assert!(refused.message.contains("no member certificate was presented"), "{refused}");
@@ -230,7 +232,7 @@ async fn api_handshake_succeeds_with_and_without_a_client_certificate() {
         (certified.identity.name.as_str(), certified.identity.role),
         ("alice", ApiRole::Viewer)
     );
-    assert!(matches!(stranger.origin(), Origin::Anonymous(_)));
+    assert_matches!(stranger.origin(), Origin::Anonymous(_));
 }
 
 #[tokio::test]

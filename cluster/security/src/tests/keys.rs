@@ -1,5 +1,7 @@
 //! Tests of CAs, certificates, and the files that hold them.
 
+use std::assert_matches;
+
 use super::*;
 use crate::identity::{self, BadIdentity};
 
@@ -46,9 +48,9 @@ fn csr_that_is_forged_malformed_or_oversized_is_refused() {
     let nonsense = site.peer.issue_member(b"nonsense", site.identity(7), now());
     let endless = site.peer.issue_member(&vec![0x30; 100_000], site.identity(7), now());
 
-    assert!(matches!(forged, Err(PkiError::BadRequest(_))), "{forged:?}");
-    assert!(matches!(nonsense, Err(PkiError::BadRequest(_))), "{nonsense:?}");
-    assert!(matches!(endless, Err(PkiError::RequestTooLong(100_000))), "{endless:?}");
+    assert_matches!(forged, Err(PkiError::BadRequest(_)));
+    assert_matches!(nonsense, Err(PkiError::BadRequest(_)));
+    assert_matches!(endless, Err(PkiError::RequestTooLong(100_000)));
 }
 
 #[test]
@@ -67,9 +69,9 @@ fn member_and_client_cas_refuse_to_issue_each_others_certificates() {
     let server =
         site.peer.issue_server(&PrivateKey::generate().unwrap(), &["localhost".into()], now());
 
-    assert!(matches!(member, Err(PkiError::WrongRoot(Root::Client, _))));
-    assert!(matches!(client, Err(PkiError::WrongRoot(Root::Peer, _))));
-    assert!(matches!(server, Err(PkiError::WrongRoot(Root::Peer, _))));
+    assert_matches!(member, Err(PkiError::WrongRoot(Root::Client, _)));
+    assert_matches!(client, Err(PkiError::WrongRoot(Root::Peer, _)));
+    assert_matches!(server, Err(PkiError::WrongRoot(Root::Peer, _)));
 }
 
 #[test]
@@ -84,9 +86,9 @@ fn identity_parsing_refuses_a_certificate_of_the_wrong_kind() {
         .unwrap();
     let ca = site.peer.certificate();
 
-    assert!(matches!(ClientIdentity::from_certificate(&member), Err(BadIdentity::ExtraName(_))));
-    assert!(matches!(MemberIdentity::from_certificate(&client), Err(BadIdentity::NoDnsName)));
-    assert!(matches!(ClientIdentity::from_certificate(&server), Err(BadIdentity::UriCount(0))));
+    assert_matches!(ClientIdentity::from_certificate(&member), Err(BadIdentity::ExtraName(_)));
+    assert_matches!(MemberIdentity::from_certificate(&client), Err(BadIdentity::NoDnsName));
+    assert_matches!(ClientIdentity::from_certificate(&server), Err(BadIdentity::UriCount(0)));
     assert_eq!(MemberIdentity::from_certificate(ca), Err(BadIdentity::Ca));
 }
 
@@ -103,11 +105,11 @@ fn ambiguous_client_names_and_invalid_host_names_are_refused() {
 
         let refused = site.client.issue_client(&identity, YEAR, now());
 
-        assert!(matches!(refused, Err(PkiError::Identity(BadIdentity::BadName(_)))), "{name}");
+        assert_matches!(refused, Err(PkiError::Identity(BadIdentity::BadName(_))), "{name}");
     }
     let refused =
         site.client.issue_server(&PrivateKey::generate().unwrap(), &["not a host".into()], now());
-    assert!(matches!(refused, Err(PkiError::BadHost(_))));
+    assert_matches!(refused, Err(PkiError::BadHost(_)));
 }
 
 #[test]
@@ -156,7 +158,7 @@ fn no_certificate_outlives_its_ca_and_an_expired_ca_issues_none() {
     let late = site.client.issue_client(&client, YEAR, end);
 
     assert_eq!(identity::validity(&long.certificate).unwrap().1, end);
-    assert!(matches!(late, Err(PkiError::CaEnded(Root::Client, _))));
+    assert_matches!(late, Err(PkiError::CaEnded(Root::Client, _)));
 }
 
 #[test]
@@ -197,7 +199,7 @@ fn key_file_readable_by_others_is_refused_with_a_chmod_hint() {
 
         let refused = files::read_key(&paths.key).unwrap_err();
 
-        assert!(matches!(refused, FileError::TooOpen { mode: found, .. } if found == mode));
+        assert_matches!(refused, FileError::TooOpen { mode: found, .. } if found == mode);
         assert!(refused.to_string().contains("chmod 600"), "{refused}");
         assert!(Material::load(paths.clone()).is_err());
     }
@@ -212,7 +214,7 @@ fn same_ca_for_members_and_clients_is_refused() {
 
     let refused = keys.load_ca(Root::Peer);
 
-    assert!(matches!(refused, Err(FileError::SameCa(..))), "{refused:?}");
+    assert_matches!(refused, Err(FileError::SameCa(..)));
 }
 
 #[test]
@@ -224,8 +226,8 @@ fn loading_a_ca_fails_with_a_mismatched_key_or_a_non_ca_certificate() {
     let leaf = site.client_of("a", ApiRole::Admin, now());
     let leaf = Ca::from_parts(Root::Client, leaf.certificate, leaf.key);
 
-    assert!(matches!(refused, Err(PkiError::OtherKey(Root::Peer))));
-    assert!(matches!(leaf, Err(PkiError::NotACa(Root::Client))));
+    assert_matches!(refused, Err(PkiError::OtherKey(Root::Peer)));
+    assert_matches!(leaf, Err(PkiError::NotACa(Root::Client)));
 }
 
 #[test]
@@ -234,7 +236,7 @@ fn keys_round_trip_through_pem_and_are_hidden_in_debug_output() {
     let key = PrivateKey::generate().unwrap();
 
     assert_eq!(PrivateKey::from_pem(&key.pem()).unwrap(), key);
-    assert!(matches!(PrivateKey::from_pem("nonsense"), Err(PkiError::BadKey(_))));
+    assert_matches!(PrivateKey::from_pem("nonsense"), Err(PkiError::BadKey(_)));
     assert_eq!(format!("{key:?}"), "PrivateKey(..)");
     let shown = format!("{:?}", site.peer);
     assert!(shown.contains("PrivateKey(..)"), "{shown}");

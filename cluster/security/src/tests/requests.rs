@@ -238,7 +238,7 @@ fn malformed_authorization_headers_are_refused_without_echoing_them() {
 async fn rest(origin: Option<Origin>, method: &str, path: &str) -> Response<Body> {
     let inner = tower::service_fn(|request: Request<Body>| async move {
         let caller = request.extensions().get::<Caller>().unwrap().name.clone();
-        Ok::<_, std::convert::Infallible>(Response::new(Body::from(caller)))
+        Ok::<_, !>(Response::new(Body::from(caller)))
     });
     let mut service = authenticator(state([]), None).layer().layer(inner);
     let mut request = Request::builder().method(method).uri(path).body(Body::empty()).unwrap();
@@ -281,15 +281,14 @@ async fn rest_refusals_have_a_json_body_and_an_http_status() {
 
 #[tokio::test]
 async fn a_refused_request_is_read_to_its_end_so_that_http2_delivers_the_answer() {
-    let inner = tower::service_fn(|_: Request<Body>| async {
-        Ok::<_, std::convert::Infallible>(Response::new(Body::empty()))
-    });
+    let inner =
+        tower::service_fn(|_: Request<Body>| async { Ok::<_, !>(Response::new(Body::empty())) });
     let mut service = authenticator(state([]), None).layer().layer(inner);
     let read = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&read);
     let parts = tokio_stream::iter([b"one", b"two"]).map(move |part| {
         counted.fetch_add(1, Ordering::Relaxed);
-        Ok::<_, std::convert::Infallible>(part.as_slice())
+        Ok::<_, !>(part.as_slice())
     });
     let body = Body::from_stream(parts);
     let mut request = Request::builder().method("POST").uri("/v1/bridges").body(body).unwrap();
@@ -302,9 +301,8 @@ async fn a_refused_request_is_read_to_its_end_so_that_http2_delivers_the_answer(
 
 #[tokio::test]
 async fn grpc_method_missing_from_the_method_table_returns_unimplemented() {
-    let inner = tower::service_fn(|_: Request<Body>| async {
-        Ok::<_, std::convert::Infallible>(Response::new(Body::empty()))
-    });
+    let inner =
+        tower::service_fn(|_: Request<Body>| async { Ok::<_, !>(Response::new(Body::empty())) });
     let mut service = authenticator(state([]), None).layer().layer(inner);
     for (path, status) in [("/sluice.cluster.v1.Peer/Call", Some("12")), (HEALTH, None)] {
         let mut request = Request::builder()

@@ -5,7 +5,7 @@ use std::os::fd::{AsRawFd, OwnedFd};
 use ipnet::IpNet;
 use netlink_packet_core::{
     DefaultNla, Emitable, NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REQUEST,
-    NLMSG_DONE, NLMSG_ERROR, NetlinkBuffer, NetlinkHeader, NlasIterator, parse_ip,
+    NetlinkBuffer, NetlinkHeader, NlasIterator, parse_ip,
 };
 use nix::errno::Errno;
 use nix::libc;
@@ -74,18 +74,16 @@ fn open_socket() -> nix::Result<OwnedFd> {
 
 /// Sends one request, and returns the addresses in the reply. The kernel replies within the system calls.
 fn exchange(kind: u16, flags: u16, payload: &[u8]) -> nix::Result<Vec<(u32, IpNet)>> {
-    let mut header = NetlinkHeader::default();
-    header.length = u32::try_from(header.buffer_len() + payload.len()).unwrap_or(u32::MAX);
-    header.message_type = kind;
-    header.flags = NLM_F_REQUEST | flags;
+    let len = u32::try_from(NetlinkHeader::LEN + payload.len()).unwrap_or(u32::MAX);
+    let header = NetlinkHeader::from_wire(len, kind, NLM_F_REQUEST | flags, 0, 0);
     let (fd, request) = (open_socket()?, [emitted(&header).as_slice(), payload].concat());
     socket::send(fd.as_raw_fd(), &request, MsgFlags::empty())?;
     let (mut buffer, mut found) = (vec![0; DATAGRAM_LEN], Vec::new());
     loop {
         let len = socket::recv(fd.as_raw_fd(), &mut buffer, MsgFlags::MSG_DONTWAIT)?;
         let mut rest: &[u8] = &buffer[..len];
-        while let Ok(message) = NetlinkBuffer::new_checked(rest) {
-            if matches!(message.message_type(), NLMSG_DONE | NLMSG_ERROR) {
+        while let Ok(message) = NetlinkBuffer::new(rest) {
+            if matches!(message.message_type().into(), libc::NLMSG_DONE | libc::NLMSG_ERROR) {
                 return match message.payload().first_chunk().copied().map(i32::from_ne_bytes) {
                     Some(code @ ..0) => Err(Errno::from_raw(code.saturating_neg())),
                     _ => Ok(found),
@@ -105,7 +103,7 @@ fn encode(index: u32, address: IpNet) -> Vec<u8> {
     };
     let mut payload = vec![family, address.prefix_len(), flags, libc::RT_SCOPE_UNIVERSE];
     payload.extend(index.to_ne_bytes());
-    payload.extend(emitted(&DefaultNla::new(libc::IFA_LOCAL, bytes)));
+    payload.extend(emitted(&[DefaultNla::new(libc::IFA_LOCAL, bytes)]));
     payload
 }
 
@@ -114,15 +112,16 @@ fn decode(payload: &[u8]) -> Option<(u32, IpNet)> {
     let (header, attributes) = payload.split_first_chunk::<IFADDRMSG_LEN>()?;
     let [_, prefix_len, _, _, index @ ..] = *header;
     let attribute = NlasIterator::new(attributes)
-        .map_while(Result::ok)
-        .find(|one| matches!(one.kind(), libc::IFA_ADDRESS | libc::IFA_LOCAL))?;
+        .ok()?
+        .find(|one| matches!(one.kind_bare(), libc::IFA_ADDRESS | libc::IFA_LOCAL))?;
     let address = IpNet::new(parse_ip(attribute.value()).ok()?, prefix_len).ok()?;
     Some((u32::from_ne_bytes(index), address))
 }
 
 fn emitted(value: &impl Emitable) -> Vec<u8> {
-    let mut buffer = vec![0; value.buffer_len()];
-    value.emit(&mut buffer);
+    let mut buffer = Vec::new();
+    let outcome = value.emit(&mut buffer);
+    debug_assert!(outcome.is_ok(), "an address is far shorter than netlink's 64 KiB");
     buffer
 }
 

@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use bridge_model::types::MacAddr;
 use fabric::Owner;
 use ipnet::IpNet;
-use netlink_packet_core::{NLA_HEADER_SIZE, NetlinkBuffer, NlasIterator, parse_ip};
+use netlink_packet_core::{NetlinkBuffer, NlasIterator, parse_ip};
 
 use super::uapi;
 use crate::kernel::{
@@ -17,7 +17,7 @@ use crate::kernel::{
 /// The messages of a datagram.
 pub(crate) fn messages(mut datagram: &[u8]) -> impl Iterator<Item = NetlinkBuffer<&[u8]>> {
     std::iter::from_fn(move || {
-        let message = NetlinkBuffer::new_checked(datagram).ok()?;
+        let message = NetlinkBuffer::new(datagram).ok()?;
         datagram =
             datagram.get((message.length() as usize).next_multiple_of(4)..).unwrap_or_default();
         Some(message)
@@ -51,10 +51,7 @@ impl<'a> Attributes<'a> {
     }
 
     fn get(self, kind: u16) -> Option<&'a [u8]> {
-        let found =
-            NlasIterator::new(self.0).map_while(Result::ok).find(|one| one.kind() == kind)?;
-        let end = usize::from(found.length());
-        found.into_inner().get(NLA_HEADER_SIZE..end)
+        Some(NlasIterator::new(self.0).ok()?.find(|one| one.kind_bare() == kind)?.value())
     }
 
     fn array<const N: usize>(self, kind: u16) -> Option<[u8; N]> {
@@ -212,7 +209,7 @@ pub(crate) fn route(payload: &[u8], next_hops: &NextHops) -> Option<Route> {
     } else if let Some(path) = attributes.number(libc::RTA_OIF).zip(router(attributes)) {
         vec![path]
     } else {
-        attributes.number(uapi::RTA_NH_ID).map(|id| next_hops.resolve(id)).unwrap_or_default()
+        attributes.number(uapi::RTA_NH_ID).map_or_default(|id| next_hops.resolve(id))
     };
     let to = attributes.address(libc::RTA_DST).unwrap_or(default);
     if matches!(to, IpAddr::V6(to) if to.is_unicast_link_local()) {

@@ -51,11 +51,8 @@ pub(super) fn dump(kind: u16, family: u8, header_len: usize) -> Vec<u8> {
 }
 
 fn message(kind: u16, flags: u16, sequence: u32, payload: &[u8]) -> Vec<u8> {
-    let mut header = NetlinkHeader::default();
-    header.length = u32::try_from(header.buffer_len() + payload.len()).unwrap_or(u32::MAX);
-    header.message_type = kind;
-    header.flags = NLM_F_REQUEST | flags;
-    header.sequence_number = sequence;
+    let len = u32::try_from(NetlinkHeader::LEN + payload.len()).unwrap_or(u32::MAX);
+    let header = NetlinkHeader::from_wire(len, kind, NLM_F_REQUEST | flags, sequence, 0);
     [&emitted(&header), payload].concat()
 }
 
@@ -128,7 +125,7 @@ fn entry(port: IfIndex, mac: IndividualMac) -> Vec<u8> {
         &port.to_ne_bytes(),
         &libc::NUD_REACHABLE.to_ne_bytes(),
         &[uapi::NTF_MASTER | uapi::NTF_EXT_LEARNED, 0],
-        &emitted(&bytes(libc::NDA_LLADDR, &mac.get().octets())),
+        &emitted(&[bytes(libc::NDA_LLADDR, &mac.get().octets())]),
     ]
     .concat()
 }
@@ -144,7 +141,7 @@ fn neighbor(bridge: IfIndex, ip: IpAddr, owner: Option<Owner>) -> Vec<u8> {
     attributes.extend(owner.map(|owner| bytes(libc::NDA_LLADDR, &owner.mac.get().octets())));
     let flags = if owner.is_some_and(|owner| owner.is_router) { libc::NTF_ROUTER } else { 0 };
     let state = libc::NUD_PERMANENT.to_ne_bytes();
-    [&[family, 0, 0, 0][..], &bridge.to_ne_bytes(), &state, &[flags, 0], &emitted(&&attributes[..])]
+    [&[family, 0, 0, 0][..], &bridge.to_ne_bytes(), &state, &[flags, 0], &emitted(&attributes)]
         .concat()
 }
 
@@ -161,7 +158,7 @@ fn anycast(tap: IfIndex, address: IpAddr) -> Vec<u8> {
             [bytes(libc::IFA_LOCAL, &address.octets()), number(uapi::IFA_RT_PRIORITY, GROUP)],
         ),
     };
-    [&header[..], &tap.to_ne_bytes(), &emitted(&&attributes[..])].concat()
+    [&header[..], &tap.to_ne_bytes(), &emitted(&attributes)].concat()
 }
 
 fn name(device: Device) -> DefaultNla {
@@ -185,7 +182,8 @@ fn nested(kind: u16, attributes: &[DefaultNla]) -> DefaultNla {
 }
 
 fn emitted(value: &impl Emitable) -> Vec<u8> {
-    let mut buffer = vec![0; value.buffer_len()];
-    value.emit(&mut buffer);
+    let mut buffer = Vec::new();
+    let outcome = value.emit(&mut buffer);
+    debug_assert!(outcome.is_ok(), "no attribute here comes near netlink's 64 KiB");
     buffer
 }

@@ -11,7 +11,6 @@ mod uapi;
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 
-use netlink_packet_core::{NLMSG_DONE, NLMSG_ERROR};
 use nix::errno::Errno;
 use nix::sys::socket::{
     self, AddressFamily, MsgFlags, NetlinkAddr, SockFlag, SockProtocol, SockType, sockopt,
@@ -167,7 +166,7 @@ impl Client {
         loop {
             for message in decode::messages(self.0.receive()?) {
                 match message.message_type() {
-                    NLMSG_DONE | NLMSG_ERROR => return outcome(message.payload()),
+                    uapi::NLMSG_DONE | uapi::NLMSG_ERROR => return outcome(message.payload()),
                     kind => each(kind, message.payload()),
                 }
             }

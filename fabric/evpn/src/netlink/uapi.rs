@@ -1,10 +1,13 @@
-//! Constants from Linux's `if_addr.h`, `if_link.h`, `neighbour.h`, `nexthop.h`, `rtnetlink.h` and `veth.h` that `libc` lacks or
-//! declares with a different type.
+//! Constants from Linux's `if_addr.h`, `if_link.h`, `neighbour.h`, `netlink.h`, `nexthop.h`, `rtnetlink.h` and `veth.h`
+//! that `libc` lacks or declares with a different type.
 
 pub(super) const AF_UNSPEC: u8 = 0;
 pub(super) const AF_INET: u8 = 2;
 pub(super) const AF_BRIDGE: u8 = 7;
 pub(super) const AF_INET6: u8 = 10;
+
+pub(super) const NLMSG_ERROR: u16 = 2;
+pub(super) const NLMSG_DONE: u16 = 3;
 
 pub(super) const IFINFOMSG_LEN: usize = 16;
 pub(super) const IFADDRMSG_LEN: usize = 8;

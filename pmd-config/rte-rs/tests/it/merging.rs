@@ -10,7 +10,7 @@ use arrayvec::ArrayVec;
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, socket};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rte_rs::{BURST, DeviceSpec, LinkState};
 use std::os::fd::AsRawFd as _;
 use std::process::Command;
@@ -344,7 +344,7 @@ fn exact_device_merges_nothing() {
 
     path.sender.device.set_exact(true);
 
-    assert!(path.cross(&frames) == (frames, 40));
+    assert_eq!(path.cross(&frames), (frames, 40));
 }
 
 /// A path whose last link is slow, and has a queue of this many packets.

@@ -1,5 +1,7 @@
 //! Tests of in-process devices: ring, capture files and null.
 
+use std::assert_matches;
+
 use crate::support::{TIMEOUT, World, frame, frames, service_tagged};
 use arrayvec::ArrayVec;
 use pcap_file::pcap::{PcapPacket, PcapReader, PcapWriter};
@@ -47,14 +49,16 @@ fn write_capture(path: &Path, frames: &[Vec<u8>]) {
     let mut writer = PcapWriter::new(File::create(path).unwrap()).unwrap();
     for frame in frames {
         let length = u32::try_from(frame.len()).unwrap();
-        writer.write_packet(&PcapPacket::new(Duration::ZERO, length, frame)).unwrap();
+        writer.write_packet(&PcapPacket::new(Duration::ZERO, length, frame).unwrap()).unwrap();
     }
 }
 
 fn read_capture(path: &Path) -> Vec<Vec<u8>> {
     let mut reader = PcapReader::new(File::open(path).unwrap()).unwrap();
-    std::iter::from_fn(|| reader.next_packet().map(|packet| packet.unwrap().data.into_owned()))
-        .collect()
+    std::iter::from_fn(|| {
+        reader.next_packet().map(|packet| packet.unwrap().into_data().into_owned())
+    })
+    .collect()
 }
 
 #[test]
@@ -100,8 +104,8 @@ fn device_stops_only_after_queues_are_dropped_and_can_restart() {
     let config = DeviceConfig::bridge(1500);
     let queues = device.start(&config, &world.pool).unwrap();
 
-    assert!(matches!(device.start(&config, &world.pool), Err(DeviceError::Started { .. })));
-    assert!(matches!(device.stop(), Err(DeviceError::QueuesInUse { .. })));
+    assert_matches!(device.start(&config, &world.pool), Err(DeviceError::Started { .. }));
+    assert_matches!(device.stop(), Err(DeviceError::QueuesInUse { .. }));
     drop(queues);
     device.stop().unwrap();
 
@@ -115,7 +119,7 @@ fn a_device_unplugged_at_run_time_frees_its_name() {
     for _ in 0..3 {
         let port = world.start(&DeviceSpec::ring("again").unwrap());
         let error = Device::plug(&world.eal, &DeviceSpec::ring("again").unwrap()).unwrap_err();
-        assert!(matches!(error, DeviceError::Plugged { .. }), "{error}");
+        assert_matches!(error, DeviceError::Plugged { .. }, "{error}");
         port.close();
     }
 }
@@ -127,7 +131,7 @@ fn a_pool_too_small_for_the_mtu_is_refused_before_the_device_starts() {
 
     let error = device.start(&DeviceConfig::bridge(9600), &world.pool).unwrap_err();
 
-    assert!(matches!(error, DeviceError::DataRoom { needed: 9622, room: 2048, .. }), "{error}");
+    assert_matches!(error, DeviceError::DataRoom { needed: 9622, room: 2048, .. }, "{error}");
 }
 
 #[test]
@@ -138,7 +142,7 @@ fn requesting_too_many_queues_fails_and_reports_device_limit() {
     let config = DeviceConfig { queues: 17, ..DeviceConfig::bridge(1500) };
     let error = device.start(&config, &world.pool).unwrap_err();
 
-    assert!(matches!(error, DeviceError::Queues { asked: 17, most: 16, .. }), "{error}");
+    assert_matches!(error, DeviceError::Queues { asked: 17, most: 16, .. }, "{error}");
 }
 
 #[test]

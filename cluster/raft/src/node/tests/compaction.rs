@@ -68,7 +68,7 @@ async fn past_changes_take_little_memory_in_the_log_the_snapshot_and_the_history
     lab.wait_until_converged().await;
 
     let node = &lab.nodes[&1];
-    assert!(node.state().history == before.history);
+    assert_eq!(node.state().history, before.history);
     let snapshot = node.shared.store.snapshot().unwrap().unwrap();
     for bytes in [before.history.memory(), node.state().history.memory(), snapshot.data.memory()] {
         assert!(bytes < 30 * CHANGES, "{bytes}");

@@ -7,6 +7,7 @@ mod net;
 mod reverted;
 mod versions;
 
+use std::assert_matches;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -29,7 +30,7 @@ async fn single_member_leads_and_keeps_state_across_restart() {
     let mut lab = Lab::new().await;
     assert_eq!(lab.leader().await, 1);
     let proposed = lab.write(new_bridge("red")).await.unwrap();
-    assert!(matches!(proposed.answer, Answer::Changed(_)));
+    assert_matches!(proposed.answer, Answer::Changed(_));
     assert!(has_bridge(&lab.nodes[&1], "red"));
 
     lab.kill(1).await;

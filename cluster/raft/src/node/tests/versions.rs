@@ -1,5 +1,6 @@
 //! Tests of clusters with members of different releases.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -147,7 +148,7 @@ async fn refused_or_no_op_change_keeps_log_version() {
     let refused = lab.write(put(slow(10), Presence::Present)).await.unwrap_err();
     assert_eq!(refused.reason, ErrorReason::ResourceNotFound);
     let defaults = lab.write(put(Failover::DEFAULT, Presence::Any)).await.unwrap();
-    assert!(matches!(defaults.answer, Answer::Unchanged(_)));
+    assert_matches!(defaults.answer, Answer::Unchanged(_));
     lab.assert_log_version(LogVersion::V1).await;
     lab.stop().await;
 }
@@ -158,7 +159,7 @@ async fn setting_default_timers_in_a_larger_change_does_not_raise_log_version() 
     let Action::Change(mut change) = new_bridge("red") else { panic!("it is a change") };
     change.edits.push(Edit::Put(Object::Failover(Failover::DEFAULT), Presence::Any));
     let written = lab.write(Action::Change(change)).await.unwrap();
-    assert!(matches!(written.answer, Answer::Changed(_)));
+    assert_matches!(written.answer, Answer::Changed(_));
     lab.assert_log_version(LogVersion::V1).await;
     lab.stop().await;
 }

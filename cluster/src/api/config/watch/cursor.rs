@@ -254,7 +254,7 @@ mod tests {
     use bridge_model::replicated::{Action, Author, History};
     use bridge_model::topology::{Bridge, Topology};
     use rand::rngs::StdRng;
-    use rand::{Rng as _, SeedableRng as _};
+    use rand::{RngExt as _, SeedableRng as _};
 
     use super::*;
     use crate::api::Backend as _;

@@ -13,7 +13,7 @@ use bridge_model::types::Revision;
 use cluster_mac_sync::MacDomain;
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use serde_json::{Value, json};
 
 use self::world::{HUBS, World, id, name};

@@ -14,7 +14,7 @@ use cluster_mac_sync::{Effect, Limits, MacDomain, Receipt, Registry};
 use prost::Message as _;
 use proto::cluster::{GossipRequest, GossipResponse};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use crate::host::gossip::{Gossip, Next, REVIEW};
 use crate::host::{ReceivedReport, Report};
