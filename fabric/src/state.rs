@@ -213,7 +213,7 @@ impl Fabric {
 
     pub(crate) fn events(&mut self) -> Vec<Event> {
         let outbox = self.outbox.as_mut();
-        outbox.map(|outbox| outbox.take(&self.site, self.macs.is_complete)).unwrap_or_default()
+        outbox.map_or_default(|outbox| outbox.take(&self.site, self.macs.is_complete))
     }
 
     pub const fn zone(&self) -> &Zone {

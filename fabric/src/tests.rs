@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -97,7 +98,7 @@ impl Host {
         assert!(fabric.is_down());
         let mut host = Self { fabric, table: Table::default() };
         host.apply(updates.into_iter().chain([Update::Synced]));
-        assert!(matches!(host.fabric.events()[..], [Event::Site(_), Event::Synced]));
+        assert_matches!(host.fabric.events()[..], [Event::Site(_), Event::Synced]);
         host
     }
 
@@ -237,9 +238,7 @@ fn vni_peers_are_used_only_if_exactly_one_bridge_has_the_vni() {
     assert_eq!(state(&host), (1, vec![Reason::FabricVniUnknown]));
     host.apply(choose(2));
     assert_eq!(state(&host), (2, vec![]));
-    assert!(
-        matches!(&host.fabric.events()[..], [Event::Site(site)] if site.bridges["db"].vni == Some(vni(2)))
-    );
+    assert_matches!(&host.fabric.events()[..], [Event::Site(site)] if site.bridges["db"].vni == Some(vni(2)));
     host.apply(choose(1));
     assert_eq!(state(&host), (0, vec![Reason::ControllerProblem, Reason::FabricVniUnknown]));
 }
@@ -280,7 +279,7 @@ fn exceeding_a_limit_keeps_existing_peers_and_routes() {
         assert_eq!(host.reasons(0), []);
         host.apply([update(9)]);
         assert_eq!(host.reasons(0), [Reason::FabricLimit]);
-        assert!((host.fabric.learned(), host.fabric.counts()) == before);
+        assert_eq!((host.fabric.learned(), host.fabric.counts()), before);
     }
 }
 

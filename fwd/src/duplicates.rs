@@ -122,7 +122,7 @@ impl DuplicateFilter {
         let next = |word| path | if is_original(word) { word } else { new };
         if workers == Workers::Several {
             return slot
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |word| Some(next(word)))
+                .try_update(Ordering::Relaxed, Ordering::Relaxed, |word| Some(next(word)))
                 .is_ok_and(is_original);
         }
         let word = slot.load(Ordering::Relaxed);

@@ -62,7 +62,7 @@ impl RateBucket {
         let charge = |full_at: u64| {
             (full_at.saturating_sub(clock) < depth).then(|| full_at.max(clock).saturating_add(len))
         };
-        self.full_at.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, charge).is_ok()
+        self.full_at.0.try_update(Ordering::Relaxed, Ordering::Relaxed, charge).is_ok()
     }
 
     /// Returns the length of an advance; 0 if it would not pay for a frame.

@@ -80,12 +80,7 @@ impl StormImage {
                 .map(|rate| Rate::new(rate, ticks_per_second))
         };
         let is_trunk = per_vid.is_some();
-        Self {
-            port,
-            per_port: rates(per_port),
-            per_vid: per_vid.map(rates).unwrap_or_default(),
-            is_trunk,
-        }
+        Self { port, per_port: rates(per_port), per_vid: per_vid.map_or_default(rates), is_trunk }
     }
 
     pub(crate) fn is_unlimited(&self) -> bool {

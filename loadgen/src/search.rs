@@ -165,11 +165,10 @@ fn highest<E>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::convert::Infallible;
 
     /// Models a device that forwards `capacity` frames a second and drops the rest. In every third trial it is briefly
     /// preempted.
-    fn device(capacity: f64) -> impl FnMut(f64) -> Result<Trial, Infallible> {
+    fn device(capacity: f64) -> impl FnMut(f64) -> Result<Trial, !> {
         let mut trials = 0;
         move |rate| {
             trials += 1;

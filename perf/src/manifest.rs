@@ -66,11 +66,11 @@ impl Manifest {
                 .collect(),
             virtual_machine: flags.contains(&"hypervisor"),
             page_octets: page_bytes(&fs::read_to_string("/proc/self/smaps").unwrap_or_default()),
-            transparent_hugepages: hugepages.map(|text| chosen(&text)).unwrap_or_default(),
+            transparent_hugepages: hugepages.map_or_default(|text| chosen(&text)),
             free_hugepages: free_hugepages().unwrap_or_default(),
             revision: revision().unwrap_or_default(),
             profile: PROFILE.to_owned(),
-            sluiced: sluiced.map(folder_and_name).unwrap_or_default(),
+            sluiced: sluiced.map_or_default(folder_and_name),
             load: load.split_whitespace().next().unwrap_or_default().to_owned(),
         }
     }

@@ -63,6 +63,8 @@ pub(crate) fn claimed(root: &Root) -> BTreeSet<String> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -70,9 +72,7 @@ mod tests {
         // The interface need not exist; the process ID keeps parallel tests apart.
         let name = format!("t{}", std::process::id());
         let first = Claim::take(&name).unwrap();
-        assert!(
-            matches!(Claim::take(&name), Err(ClaimError::Taken { interface }) if interface == name)
-        );
+        assert_matches!(Claim::take(&name), Err(ClaimError::Taken { interface }) if interface == name);
         assert!(claimed(&Root::default()).contains(&name));
         drop(first);
         assert!(!claimed(&Root::default()).contains(&name));

@@ -41,7 +41,7 @@ pub fn find(node: &NodeFile, host: &Host, name: &str) -> Result<(Kind, NicSettin
     };
     match usage {
         Some(usage) => Err(SpareError::InUse { name: name.to_owned(), usage }),
-        None => Ok((kind, configured.map(|one| one.nic.clone()).unwrap_or_default())),
+        None => Ok((kind, configured.map_or_default(|one| one.nic.clone()))),
     }
 }
 

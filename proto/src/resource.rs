@@ -249,7 +249,7 @@ fn raw(vid: VlanId) -> u32 {
 }
 
 fn text(value: Option<&impl ToString>) -> String {
-    value.map(ToString::to_string).unwrap_or_default()
+    value.map_or_default(ToString::to_string)
 }
 
 /// Decodes an administrative state from its protobuf enum number. Unspecified means up.

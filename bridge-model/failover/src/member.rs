@@ -340,7 +340,7 @@ impl Member {
     }
 
     fn timing(&self) -> Timing {
-        self.leases.as_ref().map(LeaseMachine::timing).unwrap_or_default()
+        self.leases.as_ref().map_or_default(LeaseMachine::timing)
     }
 
     /// Whether a drill or a diverged log cuts this host off from all heartbeats.

@@ -34,7 +34,7 @@ pub(crate) fn add(vids: &mut Vids, more: &Vids) {
 /// Keeps only the VIDs that are also in `other`.
 pub(crate) fn keep(vids: &mut Vids, other: &Vids) {
     vids.retain(|gateway, vids| {
-        *vids = other.get(gateway).map(|other| other.intersection(vids)).unwrap_or_default();
+        *vids = other.get(gateway).map_or_default(|other| other.intersection(vids));
         !vids.is_empty()
     });
 }

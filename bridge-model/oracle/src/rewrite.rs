@@ -17,7 +17,7 @@ pub(super) struct Transit<'a> {
 impl<'a> Transit<'a> {
     /// Wraps a frame whose first `popped` tags are popped.
     pub(super) fn new(frame: &'a [u8], header: Header, popped: usize) -> Self {
-        let priority = header.outer.map(VlanTag::priority).unwrap_or_default();
+        let priority = header.outer.map_or_default(VlanTag::priority);
         Self { frame, header, popped, priority }
     }
 

@@ -125,7 +125,7 @@ fn senders(host: Host<'_>) -> BTreeMap<InterfaceId, Sender> {
 fn advertisement(host: Host<'_>, trunk: &TrunkPort, id: InterfaceId) -> Option<Advertisement> {
     let interface = host.view.interface(id).filter(|interface| interface.link == Link::Up)?;
     let lag = host.lags.iter().find(|lag| lag.interfaces().any(|member| member == id));
-    let on_lag = lag.map(|lag| format!(" on LAG {}", lag.name)).unwrap_or_default();
+    let on_lag = lag.map_or_default(|lag| format!(" on LAG {}", lag.name));
     Some(Advertisement {
         source: probe_source(interface.mac),
         chassis: host.view.system_id,

@@ -148,7 +148,7 @@ impl Compilation {
             && extent.bridges.is_empty()
             && extent.vids.is_empty()
             && !extent.is_whole;
-        let mut output = previous.map(|old| old.output.clone()).unwrap_or_default();
+        let mut output = previous.map_or_default(|old| old.output.clone());
         if !is_unaffected {
             let local = Local::new(site, view, &extent, underlay, &mut output.elected);
             let finder = last.map(|old| VtepFinder::after(&old.output.vteps, old.inputs(), inputs));
@@ -187,7 +187,7 @@ impl Output {
         if previous.is_none_or(|old| !Arc::ptr_eq(&old.peers, &local.underlay.peers)) {
             underlay::update(local, numbering, &mut tables.underlay);
         }
-        let old_names = previous.map(|old| old.numbering.port_names().clone()).unwrap_or_default();
+        let old_names = previous.map_or_default(|old| old.numbering.port_names().clone());
         ports::update(local, numbering, &old_names, &mut self.local_ports, &mut tables.ports);
         plan.write(local, numbering, tables);
         let old_groups = previous.map(|old| &old.compiled().tables.underlay.groups);

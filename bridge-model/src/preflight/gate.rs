@@ -116,7 +116,7 @@ impl Check {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Objection {
     /// Access ports that could send into the VLANs of a trunk. There is at least one.
-    #[error("{}", .0.first().map(|it| format!("{it}; {}", it.help())).unwrap_or_default())]
+    #[error("{}", .0.first().map_or_default(|it| format!("{it}; {}", it.help())))]
     Tags(Vec<TopologyError>),
     /// A limit of the site.
     #[error(transparent)]

@@ -169,7 +169,7 @@ impl Replicated {
         let is_beside_pending = self.is_other_owner_pending(author);
         // A rollback ends the author's own pending change, so it must not leave a part of that in force.
         let ending = self.pending_record().filter(|_| !is_beside_pending);
-        let ended = ending.map(|record| record.objects.names()).unwrap_or_default();
+        let ended = ending.map_or_default(|record| record.objects.names());
         objects.retain(|change| {
             author.force || change.is_of(author.owner()) || ended.contains(&change.object)
         });

@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::fmt::Write as _;
 use std::time::Duration;
 
@@ -48,7 +49,7 @@ vlanLinks: [{links}]"
         );
         let action = Action::Restore(crate::site::parse("site", &text).unwrap().into());
         let command = Command { at: WallTime(0), author: Author::default(), request: None, action };
-        assert!(matches!(state.apply(index, &command), Answer::Changed(_)));
+        assert_matches!(state.apply(index, &command), Answer::Changed(_));
         state.clone()
     };
     (1..).zip(sites).map(step).collect()

@@ -26,7 +26,7 @@ pub(crate) const MAC_LIMIT: Group<MacLimitKeys, Option<MacLimit>> = Group {
     },
     split: |limit| MacLimitKeys {
         entries: limit.map(|limit| limit.entries),
-        over: limit.map(|limit| limit.over).unwrap_or_default(),
+        over: limit.map_or_default(|limit| limit.over),
     },
 };
 

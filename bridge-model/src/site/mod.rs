@@ -93,14 +93,13 @@ pub fn parse_objects_with(
 
 /// The names of the gateway bridges that a document defines, whatever mistakes its objects have.
 pub fn gateway_bridges(text: &str) -> BTreeSet<Name> {
-    node::read(text).map(|root| vlans::gateway_bridges(&root)).unwrap_or_default()
+    node::read(text).map_or_default(|root| vlans::gateway_bridges(&root))
 }
 
 /// The keys that a document writes for each of its objects. Objects that cannot be read are missing.
 pub fn written_keys(text: &str, gateways: &[Name]) -> BTreeMap<ObjectRef, BTreeSet<String>> {
     node::read(text)
-        .map(|mut root| document::Document::read(&mut root, gateways).written_keys())
-        .unwrap_or_default()
+        .map_or_default(|mut root| document::Document::read(&mut root, gateways).written_keys())
 }
 
 fn read(

@@ -10,6 +10,8 @@ mod underlay_interfaces;
 mod underlay_lags;
 mod vteps;
 
+use std::assert_matches;
+
 use bridge_model::compile::{
     BridgePortKey, BridgePortRoute, Class, CompileError, Domain, Location, Numbering, PushTags,
     Scope, TaggedClasses, compile,
@@ -68,7 +70,7 @@ fn each_of_4094_vlans_gets_own_fid_with_two_bridge_ports() {
             panic!("{raw}")
         };
         assert_eq!(on, Some(vid(raw)));
-        assert!(matches!(push, PushTags::One(_, pushed) if pushed == vid(raw)));
+        assert_matches!(push, PushTags::One(_, pushed) if pushed == vid(raw));
     }
     // Recompiling the same site gives the same tables and retires nothing.
     let again = compile(&topology, &view, &mut numbering).unwrap();

@@ -10,6 +10,8 @@ mod owners;
 mod properties;
 mod reach;
 
+use std::assert_matches;
+
 use bridge_model::replicated::{
     Action, Answer, Author, Change, Changed, Command, Edit, Etag, Object, Preconditions, Presence,
     Refusal, Replicated, RequestId, WallTime,
@@ -314,11 +316,11 @@ fn late_retry_of_refused_request_stays_refused() {
     cluster.change(vec![put(bridge("x"))]);
     let create = || change(vec![Edit::Put(bridge("x"), Presence::Absent)]);
     let first = cluster.ask(Some(("r", 7)), create());
-    assert!(matches!(first, Answer::Refused(Refusal::Exists(_))), "{first:?}");
+    assert_matches!(first, Answer::Refused(Refusal::Exists(_)));
     cluster.change(vec![remove(Kind::Bridge, "x")]);
     let late = cluster.ask(Some(("r", 7)), create());
     assert_eq!(late, Answer::Refused(Refusal::RequestRefused("r".to_owned())));
-    assert!(matches!(cluster.ask(Some(("s", 7)), create()), Answer::Changed(_)));
+    assert_matches!(cluster.ask(Some(("s", 7)), create()), Answer::Changed(_));
 }
 
 #[test]
@@ -360,7 +362,7 @@ fn preview_matches_apply_without_changing_state() {
     assert_eq!(record.revision, cluster.state.revision);
     let wrong = change(vec![put(link("gw", 10, "no"))]);
     let refusal = cluster.state.preview(&wrong, &author()).unwrap_err();
-    assert!(matches!(refusal, Refusal::Limits(_)), "{refusal}");
+    assert_matches!(refusal, Refusal::Limits(_), "{refusal}");
     assert_eq!(cluster.state, small().state);
 }
 

@@ -103,6 +103,8 @@ impl fmt::Display for BitRate {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn parse(text: &str) -> Result<u64, InvalidBitRate> {
@@ -153,7 +155,7 @@ mod tests {
         }
         assert_eq!((parse("1k"), parse("1T")), (Ok(BitRate::MIN), Ok(BitRate::MAX)));
         for text in ["0", "0M", "999bit/s", "1000000000001", "99999999999T"] {
-            assert!(matches!(parse(text), Err(InvalidBitRate::OutOfRange(_))), "{text}");
+            assert_matches!(parse(text), Err(InvalidBitRate::OutOfRange(_)), "{text}");
         }
     }
 

@@ -11,13 +11,12 @@ impl Sum {
     #[must_use]
     pub fn bytes(self, bytes: &[u8]) -> Self {
         let mut sum = self.0;
-        let words = bytes.chunks_exact(4);
-        let rest = words.remainder();
+        let (words, rest) = bytes.as_chunks();
         let mut last = [0; 4];
         last[..rest.len()].copy_from_slice(rest);
         sum += u64::from(u32::from_be_bytes(last));
         for word in words {
-            sum += word.try_into().map_or(0, |word| u64::from(u32::from_be_bytes(word)));
+            sum += u64::from(u32::from_be_bytes(*word));
         }
         Self(sum)
     }

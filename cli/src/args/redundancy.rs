@@ -1,18 +1,16 @@
 //! The arguments of `sluice drain`, `undrain`, `rebalance` and `drill`.
 
-use std::convert::Infallible;
-
 use clap::{Args, Subcommand};
 
 /// Parses a host name, with or without the `hosts/` prefix that `sluice status` prints.
 #[expect(clippy::unnecessary_wraps, reason = "the form that clap asks for")]
-fn host(given: &str) -> Result<String, Infallible> {
+fn host(given: &str) -> Result<String, !> {
     Ok(given.strip_prefix("hosts/").unwrap_or(given).to_owned())
 }
 
 /// Parses the name of a gateway bridge, with or without its collection.
 #[expect(clippy::unnecessary_wraps, reason = "the form that clap asks for")]
-fn gateway_bridge(given: &str) -> Result<String, Infallible> {
+fn gateway_bridge(given: &str) -> Result<String, !> {
     Ok(given.strip_prefix("gatewayBridges/").unwrap_or(given).to_owned())
 }
 

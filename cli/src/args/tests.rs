@@ -1,5 +1,7 @@
 mod advice;
 
+use std::assert_matches;
+
 use clap::CommandFactory;
 
 use super::objects::target;
@@ -52,7 +54,7 @@ fn fdb_commands_accept_vlan_as_alias_of_vid() {
 fn drain_accepts_hosts_prefix() {
     for given in ["gw-b", "hosts/gw-b"] {
         let arguments = Arguments::try_parse_from(["sluice", "drain", given]).unwrap();
-        assert!(matches!(arguments.command, Command::Drain(Drain { host, .. }) if host == "gw-b"));
+        assert_matches!(arguments.command, Command::Drain(Drain { host, .. }) if host == "gw-b");
     }
 }
 

@@ -30,7 +30,7 @@ pub(super) async fn run<W: Write>(
         [] => "all counters".to_owned(),
         names => format!("the counters of {}", names.join(", ")),
     };
-    let time = answer.clear_time.as_ref().map(utc_time).unwrap_or_default();
+    let time = answer.clear_time.as_ref().map_or_default(utc_time);
     let text = format!("cleared {scope} on {} at {time} UTC\n", answer.host);
     out.report(&Report { value: &answer, names: answer.names.clone(), text })?;
     Ok(Exit::Ok)

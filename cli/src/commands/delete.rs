@@ -39,7 +39,7 @@ pub(super) async fn run<W: Write>(
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
     let document = Document::read_sites_if_any(client, &given.file).await?;
-    let selector = given.selector.as_ref().map(ToString::to_string).unwrap_or_default();
+    let selector = given.selector.as_ref().map_or_default(ToString::to_string);
     let mut command = vec!["delete", selector.as_str()];
     command.extend(document.iter().map(|document| document.text.as_str()));
     command.extend(given.objects.iter().map(String::as_str));

@@ -171,7 +171,7 @@ fn spec_value(resource: &Resource) -> Result<Value, Failure> {
         .map_err(|error| Failure::Encode { format: "JSON", reason: error.to_string() })?;
     let mut fields = value.as_object().into_iter().flatten();
     let spec = fields.find(|(key, value)| *key != "labels" && value.is_object());
-    Ok(spec.map(|(_, spec)| spec.clone()).unwrap_or_default())
+    Ok(spec.map_or_default(|(_, spec)| spec.clone()))
 }
 
 fn text(description: &Description, colour: Colour) -> Result<String, Failure> {

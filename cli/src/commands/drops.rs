@@ -233,8 +233,7 @@ fn equation(line: AccountingLine, colour: Colour) -> String {
         - sum([line.sent, line.consumed, line.dropped])
         - i128::from(line.difference);
     let waiting = u64::try_from(waiting).ok().filter(|frames| *frames > 0);
-    let waiting =
-        waiting.map(|frames| format!(" + waiting {}", grouped(frames))).unwrap_or_default();
+    let waiting = waiting.map_or_default(|frames| format!(" + waiting {}", grouped(frames)));
     format!(
         "received {} + originated {} (+ {} copies) = sent {} + consumed {} + dropped {}{waiting}   {}{bug}",
         grouped(line.received),

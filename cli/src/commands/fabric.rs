@@ -77,7 +77,7 @@ async fn summary(host: &Client) -> Result<View<FabricStatus>, Failure> {
         value.source.clone(),
         enum_word(health.state().as_str_name(), "STATE_"),
         if value.synced { "yes" } else { "no" }.to_owned(),
-        value.site.as_ref().map(|site| site.vtep.clone()).unwrap_or_default(),
+        value.site.as_ref().map_or_default(|site| site.vtep.clone()),
         value.vtep_count.to_string(),
         format!("{}/{}", value.active_mac_count, value.remote_mac_count),
         value.local_mac_count.to_string(),

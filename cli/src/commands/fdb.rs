@@ -58,7 +58,7 @@ async fn show<W: Write>(
         bridge: given.bridge.unwrap_or_default(),
         port: given.port.unwrap_or_default(),
         vid: number(given.vid),
-        mac: given.mac.or(given.address).map(|mac| mac.to_string()).unwrap_or_default(),
+        mac: given.mac.or(given.address).map_or_default(|mac| mac.to_string()),
         origin: origin.into(),
         ..Default::default()
     };
@@ -223,7 +223,7 @@ async fn delete<W: Write>(
 ) -> Result<Exit, Failure> {
     let mac = given.mac.to_string();
     let task = format!("remove {mac} from bridge {}", given.bridge);
-    let vid = given.vid.map(|vid| vid.to_string()).unwrap_or_default();
+    let vid = given.vid.map_or_default(|vid| vid.to_string());
     let identity = Identity::new(&given.request, false, &["fdb del", &mac, &given.bridge, &vid])?;
     if let Some(answer) = identity.earlier_answer(client, "").await? {
         let removed = answer.differences.len() as u64;

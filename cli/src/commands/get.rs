@@ -268,7 +268,7 @@ async fn pages(
             filter: wanted.filter.to_string(),
             brief_status: detail != Detail::Full,
             local_conditions: detail == Detail::Local,
-            owner: wanted.owner.as_ref().map(ToString::to_string).unwrap_or_default(),
+            owner: wanted.owner.as_ref().map_or_default(ToString::to_string),
         };
         let page = client.call(&task, config.list_resources(request)).await?;
         // Filter on the client too, because release 0.1.0 ignores the selector and the filter.
@@ -339,13 +339,13 @@ fn table(kind: Kind, resources: &[Resource], format: Format) -> Table {
         let mut cells = vec![short(&resource.name).to_owned()];
         let status = resource.status.as_ref();
         let mtu = status.and_then(|status| status.effective_mtu);
-        cells.extend(resource.spec.as_ref().map(|spec| cells_of(spec, mtu)).unwrap_or_default());
+        cells.extend(resource.spec.as_ref().map_or_default(|spec| cells_of(spec, mtu)));
         cells.resize(headings(kind).len(), String::new());
         cells.extend(has_owners.then(|| resource.owner.clone()));
         if let Some(Spec::AccessPort(port)) = resource.spec.as_ref().filter(|_| has_security) {
             cells.extend([source_guard(port), yes_no(port.isolated()).to_owned()]);
         }
-        cells.push(status.map(programmed).unwrap_or_default());
+        cells.push(status.map_or_default(programmed));
         if kind == Kind::VlanLink {
             cells.extend(ready::cells(status.and_then(|status| status.readiness.as_ref())));
         }

@@ -80,7 +80,7 @@ async fn one_revision<W: Write>(
     };
     let text = format!(
         "revision {revision}   {} UTC   {} on {}   {}\n{}{}",
-        record.time.as_ref().map(utc_time).unwrap_or_default(),
+        record.time.as_ref().map_or_default(utc_time),
         record.author,
         record.origin,
         cause(record),
@@ -102,7 +102,7 @@ fn cells(record: &RevisionRecord, wide: bool) -> Vec<String> {
     let changes = shown.join("; ") + &if rest == 0 { String::new() } else { format!(" +{rest}") };
     vec![
         record.revision.to_string(),
-        record.time.as_ref().map(utc_time).unwrap_or_default(),
+        record.time.as_ref().map_or_default(utc_time),
         record.author.clone(),
         cause(record),
         changes,

@@ -123,7 +123,7 @@ fn data(site: &Topology, cluster: &str, tunnel: &Tunnel, device: Device, mtu: u3
             text.push('\n');
             next
         });
-        let group = segment.group.map(|group| format!(" group {group}")).unwrap_or_default();
+        let group = segment.group.map_or_default(|group| format!(" group {group}"));
         _ = writeln!(text, "vni {} peers {list}{group}  #{bridge}", segment.vni);
     }
     text

@@ -174,7 +174,7 @@ impl Summary {
             let loss = format!("{}%", ((sent - received) * 100).div_ceil(*sent));
             let cells = [link.clone(), next_hop.clone(), sent.to_string(), received.to_string()];
             let times = [times.clone().min(), mean, times.max()];
-            let times = times.map(|time| time.map(millis).unwrap_or_default());
+            let times = times.map(|time| time.map_or_default(millis));
             table.row(cells.into_iter().chain([loss]).chain(times));
             for PingResult { remedy, .. } in results {
                 if !remedy.is_empty() && !remedies.contains(&remedy) {

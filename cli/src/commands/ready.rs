@@ -64,7 +64,7 @@ pub(super) async fn wait<W: Write>(
     }
     let (links, mut text) = (answer.links, String::new());
     for link in &links {
-        let vni = link.vni.map(|vni| format!("   VNI {vni}")).unwrap_or_default();
+        let vni = link.vni.map_or_default(|vni| format!("   VNI {vni}"));
         _ = writeln!(text, "{} ready   forwarder {}{vni}", link.name, link.forwarder);
     }
     let names: Vec<_> = links.iter().map(|link| link.name.clone()).collect();
@@ -116,5 +116,5 @@ pub(super) fn fault(link: &LinkReadiness) -> String {
 pub(super) fn cells(link: Option<&LinkReadiness>) -> [String; 3] {
     let Some(link) = link else { return Default::default() };
     let ready = if link.ready { "yes".to_owned() } else { format!("no: {}", link.reason) };
-    [ready, link.forwarder.clone(), link.vni.map(|vni| vni.to_string()).unwrap_or_default()]
+    [ready, link.forwarder.clone(), link.vni.map_or_default(|vni| vni.to_string())]
 }

@@ -41,7 +41,7 @@ pub(super) async fn run<W: Write>(
     given: &Set,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
-    let selector = given.selector.as_ref().map(ToString::to_string).unwrap_or_default();
+    let selector = given.selector.as_ref().map_or_default(ToString::to_string);
     let mut command = vec!["set", selector.as_str(), given.object.word.as_str()];
     command.extend(given.assignments.iter().map(String::as_str));
     let change = Change::new(client, &given.change, &command).await?;
@@ -49,7 +49,7 @@ pub(super) async fn run<W: Write>(
         return Ok(exit);
     }
     let updates = updates(client, given).await?;
-    let assignments = updates.first().map(|it| it.assignments.clone()).unwrap_or_default();
+    let assignments = updates.first().map_or_default(|it| it.assignments.clone());
     let site = if assignments.iter().any(is_relative) {
         get::whole_site(client).await?.topology
     } else {

@@ -136,12 +136,9 @@ fn site_text(answers: &[HostResult<View<Status>>], colour: Colour, wide: bool) -
             host.clone(),
             health(status).0.to_owned(),
             status.applied_revision.to_string(),
-            status.ports.map(up_of).unwrap_or_default(),
-            status.underlay_links.map(up_of).unwrap_or_default(),
-            status
-                .peers
-                .map(|peers| format!("{} of {}", peers.up, peers.total))
-                .unwrap_or_default(),
+            status.ports.map_or_default(up_of),
+            status.underlay_links.map_or_default(up_of),
+            status.peers.map_or_default(|peers| format!("{} of {}", peers.up, peers.total)),
             grouped(status.mac_table.unwrap_or_default().entries),
             rate(rates.received),
             rate(rates.sent),

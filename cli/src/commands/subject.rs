@@ -55,7 +55,7 @@ pub(super) async fn resolve(
 
 /// Returns one object, or the VLAN links of a range.
 pub(super) fn named(kind: Kind, name: &str) -> Result<Vec<ObjectRef>, Failure> {
-    let range = Some(name).filter(|_| kind == Kind::VlanLink).and_then(VlanRange::of_links);
+    let range = VlanRange::of_links(name).filter(|_| kind == Kind::VlanLink);
     Ok(match range.transpose()? {
         Some(range) => range.vids.iter().map(|vid| ObjectRef::new(kind, range.link(vid))).collect(),
         None => vec![ObjectRef::new(kind, name)],

@@ -33,7 +33,7 @@ pub(super) async fn run<W: Write>(
 }
 
 fn text(value: Option<impl ToString>) -> String {
-    value.map(|value| value.to_string()).unwrap_or_default()
+    value.map_or_default(|value| value.to_string())
 }
 
 async fn show<W: Write>(

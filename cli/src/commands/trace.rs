@@ -79,7 +79,7 @@ fn request(given: &Trace) -> Result<TraceFrameRequest, Failure> {
 
 fn fields(given: &FrameFields) -> v1::FrameFields {
     fn text(value: Option<impl ToString>) -> String {
-        value.map(|value| value.to_string()).unwrap_or_default()
+        value.map_or_default(|value| value.to_string())
     }
     let protocol = match given.protocol {
         Some(Protocol::Icmp) => WireProtocol::Icmp,

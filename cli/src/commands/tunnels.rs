@@ -128,7 +128,7 @@ fn cells(peer: &Peer, wide: bool) -> Vec<String> {
             peer.mac_entries.to_string(),
         ]);
     }
-    cells.extend([peer.reach.as_ref().map(reach).unwrap_or_default(), other_gateways(peer)]);
+    cells.extend([peer.reach.as_ref().map_or_default(reach), other_gateways(peer)]);
     cells
 }
 
@@ -154,7 +154,7 @@ fn next_hops(peer: &Peer, wide: bool) -> String {
     if wide {
         let all = peer.next_hops.iter().map(|hop| {
             let mark = if hop.mac.is_empty() { "?" } else { "" };
-            let state = path_state(hop).map(|state| format!("({state})")).unwrap_or_default();
+            let state = path_state(hop).map_or_default(|state| format!("({state})"));
             format!("{}{}{mark}{state}", hop.address, hop.link)
         });
         return all.collect::<Vec<_>>().join(",");

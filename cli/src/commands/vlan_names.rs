@@ -22,7 +22,7 @@ pub(super) fn description<'a>(site: &'a Topology, link: &VlanLink) -> &'a str {
 /// The names that the bridge of a new VLAN may get, the best first: `Guest-WiFi`, `vlan10` and `gw-vlan10`.
 pub(super) fn bridge_names(name: &str, key: &LinkKey) -> impl Iterator<Item = Name> + use<> {
     let own = name.parse().map_or_else(|error: InvalidName| error.suggestion(), Some);
-    let inner = key.inner_vid.map(|inner| format!(".{inner}")).unwrap_or_default();
+    let inner = key.inner_vid.map_or_default(|inner| format!(".{inner}"));
     let numbered = format!("vlan{}{inner}", key.vid);
     let qualified = format!("{}-{numbered}", key.gateway_bridge);
     [own, numbered.parse().ok(), qualified.parse().ok()].into_iter().flatten()

@@ -141,7 +141,7 @@ async fn site(
 fn hosts_behind(here: &Status, members: &[ClusterMember], wanted: u64) -> Vec<HostProgress> {
     let refusal = |reason: &str, object: &str| {
         let found = here.conditions.iter().find(|c| c.reason == reason && c.object == object);
-        found.map(|condition| condition.message.clone()).unwrap_or_default()
+        found.map_or_default(|condition| condition.message.clone())
     };
     let own = HostProgress {
         host: here.host.clone(),

@@ -171,7 +171,7 @@ impl Registry {
         let port = self.names.port_of(port);
         let port = port.map(|port| port.peer().filter(|_| gone).unwrap_or(port.as_str()));
         Group {
-            bridge: domain.map(|domain| domain.bridge.to_string()).unwrap_or_default(),
+            bridge: domain.map_or_default(|domain| domain.bridge.to_string()),
             payload_vid: domain
                 .and_then(|domain| domain.payload_vid)
                 .map_or(0, |vid| u32::from(vid.get())),

@@ -158,7 +158,7 @@ impl Backend for Cluster {
         Cluster::coverage(self)
     }
     fn heartbeats(&self) -> Arc<Overview> {
-        self.heartbeat_thread().map(HeartbeatThread::overview).unwrap_or_default()
+        self.heartbeat_thread().map_or_default(HeartbeatThread::overview)
     }
     fn own_report(&self) -> Report {
         Cluster::own_report(self)

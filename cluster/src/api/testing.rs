@@ -192,7 +192,7 @@ impl Backend for FakeMember {
         NodeStatus {
             node: NodeId(1),
             term: 3,
-            leader: Some(NodeId(1)).filter(|_| self.reachable().is_ok()),
+            leader: self.reachable().is_ok().then_some(NodeId(1)),
             voters: self.voters.lock().clone(),
             last_index: index,
             applied_index: index,

@@ -21,8 +21,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
     let mut monitor = Monitor::default();
     loop {
         let state = shared.state();
-        let heartbeats =
-            shared.heartbeat_thread.get().map(HeartbeatThread::overview).unwrap_or_default();
+        let heartbeats = shared.heartbeat_thread.get().map_or_default(HeartbeatThread::overview);
         let is_out = shared.outage_reason().is_some();
         let observer = Observer { name: &shared.options.name, heartbeats: &heartbeats, is_out };
         let evidence =

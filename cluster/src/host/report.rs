@@ -113,11 +113,7 @@ impl From<Report> for cluster::Report {
             epoch: report.failed.0.0,
             fallen: report.failed.1.members.iter().map(|member| member.0).collect(),
             lost_trunks: report.failed.1.trunks.iter().map(lost_to_wire).collect(),
-            notice_secret: report
-                .notice_secret
-                .map(|secret| secret.0.to_vec())
-                .unwrap_or_default()
-                .into(),
+            notice_secret: report.notice_secret.map_or_default(|secret| secret.0.to_vec()).into(),
             forwarded_vlans: report.forwarded,
             takeovers: report.takeovers,
             findings: report.findings.map(|worst| cluster::Findings { worst }),

@@ -123,7 +123,6 @@ impl Reader {
 
 #[cfg(test)]
 mod tests {
-    use std::convert::Infallible;
 
     use futures_util::FutureExt as _;
     use futures_util::stream::iter;
@@ -147,7 +146,7 @@ mod tests {
 
     fn reader(body: &[u8], piece_len: usize) -> Reader {
         let pieces: Vec<_> = body.chunks(piece_len).map(Bytes::copy_from_slice).collect();
-        let body = Body::from_stream(iter(pieces).map(Ok::<_, Infallible>));
+        let body = Body::from_stream(iter(pieces).map(Ok::<_, !>));
         Reader::new(body, MAX_LEN, None)
     }
 

@@ -225,9 +225,7 @@ impl Thread {
             Command::Format(format) => (self.format, self.has_warned) = (format, false),
             Command::TrunkReport(to, report) => self.send([to], |key| report.seal(key)),
             Command::Strays(to, all) => {
-                for message in
-                    self.key.as_ref().map(|key| strays::seal(&all, key)).unwrap_or_default()
-                {
+                for message in self.key.as_ref().map_or_default(|key| strays::seal(&all, key)) {
                     self.send(to.iter().copied(), |_| message);
                 }
             }

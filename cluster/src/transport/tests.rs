@@ -1,5 +1,6 @@
 //! Tests of connections between members over TCP and TLS.
 
+use std::assert_matches;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -92,7 +93,7 @@ async fn members_reconnect_and_false_identities_are_refused() {
     assert_eq!(call(&transport, address, 1, 2).await, Ok(PeerResponse::default()));
 
     let liar = call(&transport, address, 5, 2).await;
-    assert!(matches!(liar, Err(CallError::Refused { .. })), "{liar:?}");
+    assert_matches!(liar, Err(CallError::Refused { .. }));
     let other = call(&transport, address, 1, 3).await;
     assert!(other.as_ref().is_err_and(|why| why.to_string().contains("member/3")), "{other:?}");
 
@@ -114,7 +115,7 @@ async fn members_reconnect_and_false_identities_are_refused() {
         tokio::time::sleep(Duration::from_millis(100)).await;
         gone = call(&transport, address, 1, 2).await;
     }
-    assert!(matches!(gone, Err(CallError::Unreachable { .. })), "{gone:?}");
+    assert_matches!(gone, Err(CallError::Unreachable { .. }));
 
     let (_, serving) = listen(&two, 2, &address.to_string()).await;
     let mut answer = call(&transport, address, 1, 2).await;

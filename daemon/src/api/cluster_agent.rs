@@ -451,8 +451,7 @@ impl Agent {
         let reports_lost_arbiters = self.cluster.outage_reason().is_none()
             && !coverage.evidence.forwarding.values().any(|vlans| needs_lease(&state, vlans))
             && overview.as_ref().is_none_or(|overview| overview.lease.is_none());
-        let Overview { view: members, paths, .. } =
-            overview.map(Arc::unwrap_or_clone).unwrap_or_default();
+        let Overview { view: members, paths, .. } = overview.map_or_default(Arc::unwrap_or_clone);
         let seen = |name: &Name| members.get(&state.members.by_name(name)?.id);
         let is_missed = |name: &Name| {
             seen(name).is_some_and(|seen| !seen.is_alive && seen.silence >= HEARTBEAT_SILENCE)

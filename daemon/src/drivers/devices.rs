@@ -87,7 +87,7 @@ impl Opener {
     ) -> Result<Opened, NotOpened> {
         let (device, numa) = check::interface(&self.node, host, interface).map_err(|unfit| {
             let first = unfit.problems.into_iter().next();
-            let (why, remedy) = first.map(|one| (one.text, one.fix)).unwrap_or_default();
+            let (why, remedy) = first.map_or_default(|one| (one.text, one.fix));
             NotOpened::unfit(why, remedy)
         })?;
         let plan = &self.runtime.plan;

@@ -67,7 +67,7 @@ fn signs(site: &SiteView, seen: &ProtocolView, peer: &PeerTable) -> Signs {
         is_admin_down: is_admin_down(&site.topology, &peer.name),
         next_hop: peer.paths.iter().map(next_hop).max(),
         bfd,
-        echo: view.map(|view| view.echo).unwrap_or_default(),
+        echo: view.map_or_default(|view| view.echo),
         ..Signs::default()
     }
 }

@@ -79,7 +79,7 @@ fn nic_conditions(
 /// Returns a suffix for the missed-frames message, naming the control traffic that shares the NIC's data queues.
 pub(super) fn also_missed(nic: Option<&NicReport>) -> String {
     let sharing = nic.and_then(NicReport::unprotected_text);
-    sharing.map(|sharing| format!(", from queues that also carry {sharing}")).unwrap_or_default()
+    sharing.map_or_default(|sharing| format!(", from queues that also carry {sharing}"))
 }
 
 #[cfg(test)]

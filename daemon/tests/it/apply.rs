@@ -1,5 +1,6 @@
 //! Tests of site changes through the API: their effects, guarantees and errors.
 
+use std::assert_matches;
 use std::fs;
 
 use proto::failure::Failure;
@@ -200,7 +201,7 @@ fn applying_an_export_changes_nothing_and_resources_are_readable_by_name() {
     };
     let link = get("vlanLinks/gw/10").unwrap();
     assert!(link.status.unwrap().programmed);
-    assert!(matches!(link.spec, Some(v1::resource::Spec::VlanLink(link)) if link.bridge == "web"));
+    assert_matches!(link.spec, Some(v1::resource::Spec::VlanLink(link)) if link.bridge == "web");
     check(get("vlanLinks/gw/11"), Code::NotFound, ErrorReason::ResourceNotFound);
     check(get("cities/rome"), Code::InvalidArgument, ErrorReason::FieldInvalid);
     gateway.stop();

@@ -108,7 +108,7 @@ impl Client {
     /// Returns every MAC entry as `bridge mac port.vid`, in listing order.
     pub(crate) fn mac_lines(&self) -> Vec<String> {
         let line = |entry: v1::Mac| {
-            let vid = entry.vid.map(|vid| format!(".{vid}")).unwrap_or_default();
+            let vid = entry.vid.map_or_default(|vid| format!(".{vid}"));
             let fixed = if entry.origin() == v1::mac::Origin::Static { " static" } else { "" };
             format!("{} {} {}{vid}{fixed}", entry.bridge, entry.mac, entry.port)
         };

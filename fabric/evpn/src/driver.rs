@@ -1,6 +1,5 @@
 //! Connects the adapter to the host, the kernel, FRR and the clock.
 
-use std::convert::Infallible;
 use std::io;
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -30,7 +29,7 @@ const FIRST_REREAD: Duration = Duration::from_secs(5);
 ///
 /// The mirror devices are left in place when this future is dropped, so that FRR withdraws no routes; the next run
 /// reuses them.
-pub async fn run(session: Session, run_dir: PathBuf) -> io::Result<Infallible> {
+pub async fn run(session: Session, run_dir: PathBuf) -> io::Result<!> {
     let (sender, probes) = mpsc::channel(1);
     let (placed, placements) = mpsc::channel(1);
     let (anycast, wanted) = watch::channel(None);
@@ -66,7 +65,7 @@ async fn drive(
     mut probes: Receiver<vty::Answer>,
     mut placements: Receiver<Placement>,
     mut alternatives: Receiver<Alternatives>,
-) -> io::Result<Infallible> {
+) -> io::Result<!> {
     let started = Instant::now();
     let mut adapter = Adapter::default();
     let mut client = Client::open()?;

@@ -4,7 +4,6 @@
 pub(crate) mod routes;
 pub(crate) mod segments;
 
-use std::convert::Infallible;
 use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -47,7 +46,7 @@ pub(crate) async fn watch(
     run_dir: &Path,
     anycast: Receiver<Option<IpAddr>>,
     probes: Sender<Answer>,
-) -> Infallible {
+) -> ! {
     loop {
         let Err(fault) = follow(run_dir, &anycast, &probes).await;
         // A send error can be ignored: the receiver is dropped together with this future.
@@ -60,7 +59,7 @@ async fn follow(
     run_dir: &Path,
     anycast: &Receiver<Option<IpAddr>>,
     probes: &Sender<Answer>,
-) -> Result<Infallible, String> {
+) -> Result<!, String> {
     let mut zebra = Vty::connect(run_dir, "zebra").await?;
     let mut bgpd = Vty::connect(run_dir, "bgpd").await?;
     let evpn = zebra.query(b"show evpn json\0").await?;

@@ -55,6 +55,8 @@ impl Framer {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -76,7 +78,7 @@ mod tests {
             Framer { message: vec![0; MAX_MESSAGE_LEN - 1], depth: 1, within: Within::Structure }
                 .next_message(&mut end)
         };
-        assert!(matches!(ended_by(b"}"), Ok(Some(_))));
-        assert!(matches!(ended_by(b" }"), Err(Error::TooLarge)));
+        assert_matches!(ended_by(b"}"), Ok(Some(_)));
+        assert_matches!(ended_by(b" }"), Err(Error::TooLarge));
     }
 }

@@ -1,7 +1,6 @@
 //! Connects a [`Client`] to the server, the host and the clock.
 
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -48,8 +47,8 @@ trait Stream: AsyncRead + AsyncWrite + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Unpin> Stream for T {}
 
 /// Runs the OVSDB client for `session` until the future is dropped. After any failure it tries the next of `remotes`.
-pub async fn run(session: Session, remotes: Vec<Remote>) -> Infallible {
-    let first = remotes.first().map(ToString::to_string).unwrap_or_default();
+pub async fn run(session: Session, remotes: Vec<Remote>) -> ! {
+    let first = remotes.first().map_or_default(ToString::to_string);
     let mut client = Client::new(first, next_site(&session).await);
     let mut ticks = interval(Duration::from_secs(1));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -120,7 +119,7 @@ async fn run_connection(
     ticks: &mut Interval,
     stream: impl Stream,
     folder: Option<&Path>,
-) -> Result<Infallible, Error> {
+) -> Result<!, Error> {
     // The server stops reading while it has something to send, so a write must not hold up the reading.
     let (mut reader, mut writer) = tokio::io::split(stream);
     let (mut buffer, mut unsent) = (vec![0; READ_LEN], VecDeque::new());

@@ -1,5 +1,6 @@
 //! Tests of the client against a scripted server and a model of the host. The lab uses the real server and OVN.
 
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
@@ -310,9 +311,7 @@ fn vm_migration_is_one_mac_move_without_a_withdrawal() {
     let update = json!({"method": "update", "params": [null, tables]});
     rig.client.receive(update.to_string().as_bytes()).unwrap();
     let there = IpAddr::from([192, 0, 2, 2]);
-    assert!(
-        matches!(&rig.client.take_output().updates[..], [Update::Mac(.., at)] if at.vteps == [there])
-    );
+    assert_matches!(&rig.client.take_output().updates[..], [Update::Mac(.., at)] if at.vteps == [there]);
 }
 
 #[test]
@@ -321,9 +320,9 @@ fn controller_exit_keeps_the_state_and_sets_health_down() {
     rig.commit([key(WEB, None), key(DB, None), gone(flood(WEB))]);
     rig.commit([gone(mac(1, WEB, 1, 1))]);
     assert_eq!(rig.state(), SERVED);
-    assert!(matches!(rig.health, Health::Down(_)));
+    assert_matches!(rig.health, Health::Down(_));
     rig.disconnect();
-    assert!(matches!(rig.health, Health::Down(_)));
+    assert_matches!(rig.health, Health::Down(_));
     rig.connect();
     rig.commit([key(WEB, Some(7)), mac(2, WEB, 2, 3)]);
     assert_eq!(rig.state(), ["web 7 floods to 3", "web 7 has 2 at 3"]);
@@ -334,7 +333,7 @@ fn controller_exit_keeps_the_state_and_sets_health_down() {
 fn database_that_restarts_empty_is_repopulated() {
     let mut rig = Rig::served();
     rig.disconnect();
-    assert!(matches!(rig.health, Health::Stale(_)));
+    assert_matches!(rig.health, Health::Stale(_));
     rig.database = json!({});
     rig.connect();
     assert_eq!(rig.state(), SERVED);
@@ -354,9 +353,9 @@ fn silent_controller_becomes_stale_and_then_down() {
         rig.wait(LATE_SECONDS - 1);
         assert_eq!(rig.health, Health::Up);
         rig.wait(LOST_SECONDS - LATE_SECONDS);
-        assert!(matches!(rig.health, Health::Stale(_)));
+        assert_matches!(rig.health, Health::Stale(_));
         rig.wait(1);
-        assert!(matches!(rig.health, Health::Down(_)));
+        assert_matches!(rig.health, Health::Down(_));
         assert_eq!(rig.state(), SERVED);
     }
 }
@@ -376,9 +375,9 @@ fn controller_without_the_southbound_database_is_stale_and_then_down() {
     assert_eq!(rig.health, Health::Up);
     reply(&mut rig, Some("not connected\n"), None);
     rig.wait(LOST_SECONDS - LATE_SECONDS);
-    assert!(matches!(&rig.health, Health::Stale(why) if why.contains("has lost OVN's southbound")));
+    assert_matches!(&rig.health, Health::Stale(why) if why.contains("has lost OVN's southbound"));
     rig.wait(1);
-    assert!(matches!(rig.health, Health::Down(_)));
+    assert_matches!(rig.health, Health::Down(_));
     assert_eq!(rig.state(), SERVED);
     reply(&mut rig, Some("connected\n"), None);
     assert_eq!(rig.health, Health::Up);
@@ -392,10 +391,10 @@ fn health_stays_down_after_a_long_outage_until_the_controller_answers() {
         rig.client.tick_offline();
     }
     rig.settle();
-    assert!(matches!(rig.health, Health::Down(_)));
+    assert_matches!(rig.health, Health::Down(_));
     rig.heartbeats = Fate::Unanswered;
     rig.connect();
-    assert!(matches!(rig.health, Health::Down(_)));
+    assert_matches!(rig.health, Health::Down(_));
     rig.commit([key(WEB, Some(0)), key(DB, Some(7)), heartbeat(&json!(0))]);
     assert_eq!((rig.bridge_of(Vni::new(7).unwrap()), rig.health), (name("db"), Health::Up));
 }
@@ -404,7 +403,7 @@ fn health_stays_down_after_a_long_outage_until_the_controller_answers() {
 fn heartbeat_answer_from_an_earlier_run_is_ignored() {
     let mut rig = Rig { database: Rig::served().database, heartbeats: Fate::Unread, ..Rig::new() };
     rig.connect();
-    assert!(matches!(rig.health, Health::Down(_)));
+    assert_matches!(rig.health, Health::Down(_));
     assert_eq!(rig.state(), SERVED);
 }
 
@@ -529,7 +528,7 @@ fn client_answers_echo_probes_idle_server_and_times_out_on_silence() {
     rig.wait(1);
     assert_eq!(rig.sent[1]["method"], "echo");
     rig.wait(DEAD_SECONDS - PROBE_SECONDS - 1);
-    assert!(matches!(rig.client.tick(), Err(Error::Silent)));
+    assert_matches!(rig.client.tick(), Err(Error::Silent));
 }
 
 #[test]
@@ -552,7 +551,7 @@ fn flood_list_entries_count_towards_the_database_size_limit() {
         rig.database["Mcast_Macs_Remote"][uuid(row)] = json!({"new": flood(WEB).2});
     }
     let snapshot = json!({"id": "monitor", "result": rig.database}).to_string();
-    assert!(matches!(rig.client.receive(snapshot.as_bytes()), Err(Error::TooLarge)));
+    assert_matches!(rig.client.receive(snapshot.as_bytes()), Err(Error::TooLarge));
 }
 
 fn any_row() -> impl Strategy<Value = Row> {

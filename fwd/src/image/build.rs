@@ -255,8 +255,7 @@ impl<'a> Builder<'a> {
 
     /// The domains whose tables differ from those of the previous image, ascending.
     fn changed_fids(&self) -> Vec<Fid> {
-        let before =
-            self.previous.map(|image| image.source.tables.fids.clone()).unwrap_or_default();
+        let before = self.previous.map_or_default(|image| image.source.tables.fids.clone());
         self.tables.fids.changed(&before).filter_map(|at| u16::try_from(at).ok()).map(Fid).collect()
     }
 

@@ -56,7 +56,7 @@ impl Learner {
     /// Returns the MACs whose entries may have changed since the last call. Look up their bridge ports with
     /// [`get`](Self::get).
     pub fn drain_touched(&mut self) -> Changes {
-        self.journal.touched.as_mut().map(|touched| touched.drain()).unwrap_or_default()
+        self.journal.touched.as_mut().map_or_default(|touched| touched.drain())
     }
 
     /// Like [`local_entries_in`](Self::local_entries_in), for the entries that `is_wanted` picks.

@@ -1,6 +1,7 @@
 //! Loom tests of the races between the writer and workers on one MAC table entry:
 //! `RUSTFLAGS="--cfg loom" cargo test -p fwd --release mac::loom`.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use bridge_model::types::{BridgePortId, Fid};
@@ -196,7 +197,7 @@ fn insert_into_alternate_bucket_is_atomic() {
             thread::spawn(move || find_bridge_port(&table, late))
         };
         insert(&mut store, late, 2);
-        assert!(matches!(reader.join().unwrap(), None | Some(2)));
+        assert_matches!(reader.join().unwrap(), None | Some(2));
         assert_eq!(find_bridge_port(&table, late), Some(2));
     });
 }

@@ -47,8 +47,8 @@ impl Seed {
     /// Builds a seed from 64 random bytes.
     pub fn from_bytes(bytes: [u8; 64]) -> Self {
         let mut words = [0; 8];
-        for (word, chunk) in words.iter_mut().zip(bytes.chunks_exact(8)) {
-            *word = chunk.iter().fold(0, |word, byte| word << 8 | u64::from(*byte));
+        for (word, chunk) in words.iter_mut().zip(bytes.as_chunks().0) {
+            *word = u64::from_be_bytes(*chunk);
         }
         let [a, b, c, d, e, f, g, h] = words;
         Self([(a, b), (c, d), (e, f), (g, h)].map(Round::new))

@@ -1,5 +1,6 @@
 //! The pipeline and the oracle side by side. Both get the same inputs, and must agree on everything that follows.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -287,7 +288,7 @@ fn check_event(
             let bridge = bench.topology.bridges.get(&location.owner);
             if matches!(event.event, ProtocolEvent::Neighbor(..)) {
                 assert!(bridge.unwrap().neighbor_suppression, "{at}");
-                assert!(matches!(event.bytes[12..14], [8, 6] | [0x86, 0xdd]), "{at}");
+                assert_matches!(event.bytes[12..14], [8, 6] | [0x86, 0xdd], "{at}");
             } else {
                 assert_eq!(event.bytes[0] & 1, 0, "{at}: told of a group");
             }
@@ -321,7 +322,7 @@ fn check_punts(bench: &mut Bench, outcome: &Outcome, frame: &[u8], at: &str) {
             assert_eq!((&*punt.bytes, punt.relayed), (frame, false), "{at}");
         }
         (Outcome::Sent { .. } | Outcome::Dropped(_) | Outcome::Answered(_), Some(punt)) => {
-            assert!(matches!(punt.reason, PuntReason::Bpdu | PuntReason::Pvst), "{at}");
+            assert_matches!(punt.reason, PuntReason::Bpdu | PuntReason::Pvst, "{at}");
             assert!(punt.relayed && *punt.bytes == *frame, "{at}");
         }
         (Outcome::Consumed(_), None) => panic!("{at}: consumed and gone"),

@@ -153,6 +153,8 @@ impl Backoff {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     const MS: Duration = Duration::from_millis(1);
@@ -244,7 +246,7 @@ mod tests {
                 backoff.record_park(Unparked::Queue, US);
                 backoff.end_iteration(true, || true);
             }
-            assert!(matches!(next_rest(&mut backoff), Rest::Sleep(_)), "{sharing:?}");
+            assert_matches!(next_rest(&mut backoff), Rest::Sleep(_), "{sharing:?}");
         }
     }
 

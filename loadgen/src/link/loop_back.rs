@@ -23,7 +23,8 @@ impl Default for LoopBack {
 
 impl Port for LoopBack {
     fn send(&mut self, most: usize, room: u16, write: Writer<'_>) -> usize {
-        let free = self.memory.chunks_exact_mut(STRIDE).skip(self.lens.len()).take(most);
+        let free =
+            self.memory.as_chunks_mut::<STRIDE>().0.iter_mut().skip(self.lens.len()).take(most);
         let mut buffers: ArrayVec<&mut [u8], BATCH> =
             free.filter_map(|buffer| buffer.get_mut(..room.into())).collect();
         write(&mut buffers);
@@ -32,7 +33,7 @@ impl Port for LoopBack {
     }
 
     fn receive(&mut self, read: Reader<'_>) -> usize {
-        let frames = self.memory.chunks_exact(STRIDE).zip(self.lens.drain(..));
+        let frames = self.memory.as_chunks::<STRIDE>().0.iter().zip(self.lens.drain(..));
         let frames: ArrayVec<&[u8], BATCH> =
             frames.filter_map(|(buffer, len)| buffer.get(..len)).collect();
         read(&frames);

@@ -140,7 +140,7 @@ impl Links {
 
     /// The name of an interface.
     pub fn name(&self, index: usize) -> String {
-        self.names.get(index).map(ToString::to_string).unwrap_or_default()
+        self.names.get(index).map_or_default(ToString::to_string)
     }
 
     /// Whether an interface has a link.

@@ -94,7 +94,7 @@ const BURSTS: usize = 2048 / ::fwd::BURST;
 impl Scene {
     /// Returns the name used on the command line and in the budget.
     pub fn name(self) -> String {
-        self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
+        self.to_possible_value().map_or_default(|value| value.get_name().to_owned())
     }
 
     /// Runs the benchmark scenario, and returns the number of frames sent while instructions were counted.

@@ -40,7 +40,7 @@ impl Work {
 
 /// Returns the name of a value on the command line, which the device scripts and the generator also use.
 pub(super) fn name(value: &impl ValueEnum) -> String {
-    value.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
+    value.to_possible_value().map_or_default(|value| value.get_name().to_owned())
 }
 
 /// Frame size distribution.

@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::os::unix::fs::PermissionsExt as _;
 
 use super::*;
@@ -83,6 +84,6 @@ fn generator_and_device_need_distinct_existing_cpus() {
             is_continuous: false,
         };
         let found = trial.search(&Device::gateway().unwrap(), Case::new(Work::Access, 1), &[]);
-        assert!(matches!(found, Err(PeersError::Cpus(..))), "{found:?}");
+        assert_matches!(found, Err(PeersError::Cpus(..)));
     }
 }

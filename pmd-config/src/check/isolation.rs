@@ -43,6 +43,8 @@ pub(super) fn check(plan: &Plan, cpus: &Cpus, findings: &mut Findings) {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use crate::check::{Severity, check_for_operator};
     use crate::node::NodeFile;
     use crate::probe::tests::FakeHost;
@@ -73,10 +75,8 @@ mod tests {
             ("0-3", "0-3", "the control threads run on CPU 4-7", "out of cores ="),
         ] {
             let found = warnings(cores, isolated, NIC);
-            assert!(
-                matches!(&found[..], [one] if one.contains(text) && one.contains(fix)),
-                "{found:?}"
-            );
+            assert_matches!(&found[..], [one] if one.contains(text) && one.contains(fix),
+                "{found:?}");
         }
         assert_eq!(warnings("1", "1,5", NIC), [""; 0]);
     }

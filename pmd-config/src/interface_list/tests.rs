@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use super::*;
 use crate::node::MAX_ETHDEVS;
 
@@ -79,7 +81,7 @@ fn node_file_overrides_added_interface_while_they_conflict() {
 fn socket_of_interface_overridden_by_node_file_stays_reserved() {
     let refusal = interface_list("a:8", "a:1").add(&defined("b:1"), Existing::Keep).unwrap_err();
 
-    assert!(matches!(refusal, Refusal::Taken { .. }), "{refusal}");
+    assert_matches!(refusal, Refusal::Taken { .. }, "{refusal}");
 }
 
 #[test]
@@ -100,7 +102,7 @@ fn limits_count_node_file_and_added_interfaces_together() {
     let full =
         interface_list(&many("n", MAX_ETHDEVS - 1), "").add(&defined("a"), Existing::Keep).unwrap();
 
-    assert!(matches!(full.add(&defined("b"), Existing::Keep), Err(Refusal::Limit(_))));
+    assert_matches!(full.add(&defined("b"), Existing::Keep), Err(Refusal::Limit(_)));
     let with_vm = full.add(&defined("vm:1"), Existing::Keep).unwrap();
     let crowded = with_vm.with_node_file(&defined(&many("n", MAX_ETHDEVS)));
     assert!(in_use(&crowded).ends_with(&format!("n{} +vm:1", MAX_ETHDEVS - 1)));
@@ -112,7 +114,7 @@ fn added_vhost_interfaces_are_capped_so_stored_list_still_parses() {
     let servers: Vec<_> = (0..rte_rs::VHOST_SLOTS / 2).map(|at| format!("vm{at}:{at}")).collect();
     let full = interface_list("", &servers.join(" "));
 
-    assert!(matches!(full.add(&defined("x:x"), Existing::Keep), Err(Refusal::Limit(_))));
+    assert_matches!(full.add(&defined("x:x"), Existing::Keep), Err(Refusal::Limit(_)));
     assert!(InterfaceList::default().with_stored("full", &full.stored_text()).is_ok());
 }
 

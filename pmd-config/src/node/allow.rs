@@ -163,6 +163,8 @@ fn list<T>(
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::node::NodeFile;
 
@@ -192,7 +194,7 @@ mod tests {
                 "/srv/vm/1/",
                 "/srv/vm/1/.",
             ] {
-                assert!(matches!(at(path), Err(NotAllowed::Socket { .. })), "{kind} {path}");
+                assert_matches!(at(path), Err(NotAllowed::Socket { .. }), "{kind} {path}");
             }
             for path in ["/run/sluice/sluiced.sock", "/run/sluice/sluiced.sock.new"] {
                 assert_eq!(at(path), Err(NotAllowed::ControlSocket(path.into())), "{kind}");

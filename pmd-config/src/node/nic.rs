@@ -183,7 +183,7 @@ fn driver_args(fields: &Fields<'_, '_>) -> String {
             None => Ok(joined),
         }
     });
-    read.map(|at| at.value).unwrap_or_default()
+    read.map_or_default(|at| at.value)
 }
 
 #[cfg(test)]

@@ -44,7 +44,7 @@ pub(super) fn read(top: &Fields<'_, '_>) -> Option<Vec<OvsdbRemote>> {
     let section = top.table("ovsdb")?;
     let files = KEY_FILES.map(|key| section.absolute_path(key, &format!("/etc/sluice/{key}.pem")));
     // A file that is missing or invalid has an error of its own, so its empty path is never used.
-    let files = files.map(|file| file.map(|at| at.value).unwrap_or_default());
+    let files = files.map(|file| file.map_or_default(|at| at.value));
     let remotes = section.parsed("remote", HELP, |text| {
         let parse_one =
             |one| parse(one, &files).map_err(|fault| format!("{} {fault}", Quoted(one)));

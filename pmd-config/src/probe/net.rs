@@ -200,8 +200,8 @@ fn tcp_address(text: &str) -> Option<IpAddr> {
         8 => Some(Ipv4Addr::from(word(0)?.to_ne_bytes()).into()),
         32 => {
             let mut bytes = [0; 16];
-            for (at, chunk) in bytes.chunks_exact_mut(4).enumerate() {
-                chunk.copy_from_slice(&word(at)?.to_ne_bytes());
+            for (at, chunk) in bytes.as_chunks_mut::<4>().0.iter_mut().enumerate() {
+                *chunk = word(at)?.to_ne_bytes();
             }
             Some(Ipv6Addr::from(bytes).into())
         }

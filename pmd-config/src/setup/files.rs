@@ -168,7 +168,7 @@ pub(super) fn node_file(host: &Host, nics: &[RecordedNic]) -> String {
             Some(name) if taken.insert(name) => name.clone(),
             _ => format!("pci-{}", nic.address).replace([':', '.'], "-"),
         };
-        let mac = nic.macs.first().map(|mac| format!(" # {mac}")).unwrap_or_default();
+        let mac = nic.macs.first().map_or_default(|mac| format!(" # {mac}"));
         let address = nic.address;
         _ = writeln!(text, "\n[interfaces.{name}]\nkind = \"pci\"\naddress = \"{address}\"{mac}");
         if let Some(port) = kernel_port_of_card(host, address, &addresses) {

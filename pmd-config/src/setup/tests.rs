@@ -2,6 +2,7 @@
 
 mod machine;
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::fs;
 
@@ -21,7 +22,7 @@ fn assert_refused(machine: &mut Machine, nics: &[&str], expected: &str) {
     let plan = machine.plan(nics);
     let lines: Vec<String> = plan.findings.iter().map(ToString::to_string).collect();
     let failures: Vec<&String> = lines.iter().filter(|line| line.contains("FAIL")).collect();
-    assert!(matches!(failures[..], [failure] if failure.contains(expected)), "{lines:#?}");
+    assert_matches!(failures[..], [failure] if failure.contains(expected), "{lines:#?}");
     assert!(plan.is_refused() && plan.steps.is_empty());
 }
 

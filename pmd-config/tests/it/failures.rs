@@ -1,5 +1,6 @@
 //! Tests that a failed bring-up reports cause and fix, and leaves the host unchanged.
 
+use std::assert_matches;
 use std::os::unix::net::UnixListener;
 
 use nix::unistd::{Gid, Uid, setresgid, setresuid};
@@ -65,7 +66,7 @@ fn unwritable_run_directory_fails_with_lock_file_error() {
 
     let error = refused(&node);
 
-    assert!(matches!(error, StartError::Instance(_)), "{error}");
+    assert_matches!(error, StartError::Instance(_), "{error}");
     let text = error.to_string();
     assert!(
         text.contains("cannot open the lock file") && text.contains("Permission denied"),
@@ -125,8 +126,9 @@ fn live_socket_of_another_process_is_not_disturbed() {
     assert!(problem.contains("another process listens on"), "{problem}");
     assert!(socket.exists());
     let accepted = listener.accept().map_err(|error| error.kind());
-    assert!(
-        matches!(accepted, Err(std::io::ErrorKind::WouldBlock)),
+    assert_matches!(
+        accepted,
+        Err(std::io::ErrorKind::WouldBlock),
         "the listener was not disturbed"
     );
 }
@@ -159,7 +161,7 @@ fn dpdk_device_error_names_the_interface() {
 
     let error = refused(&node(folder.path(), &text));
 
-    assert!(matches!(error, StartError::BringUp(_)), "{error}");
+    assert_matches!(error, StartError::BringUp(_), "{error}");
     assert!(error.to_string().starts_with("interface file: "), "{error}");
 }
 

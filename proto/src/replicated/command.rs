@@ -84,7 +84,7 @@ impl From<&Action> for Wire {
             Action::PrepareDrain(id) => Self::PrepareDrain(id.0),
             Action::Drill { member, gateway } => Self::Drill(cluster::Drill {
                 id: member.0,
-                gateway_bridge: gateway.as_ref().map(ToString::to_string).unwrap_or_default(),
+                gateway_bridge: gateway.as_ref().map_or_default(ToString::to_string),
             }),
         }
     }

@@ -24,7 +24,7 @@ impl From<&Author> for cluster::Author {
 
 /// Decodes the name and origin of an author. A missing message yields an author without a name.
 pub fn author(author: Option<&cluster::Author>) -> Author {
-    author.map(|author| Author::new(&author.name, &author.origin)).unwrap_or_default()
+    author.map_or_default(|author| Author::new(&author.name, &author.origin))
 }
 
 /// Decodes an author with its scope.

@@ -14,10 +14,10 @@ const GATEWAY_BRIDGES_MAX: usize = 64;
 /// Encodes a scope, or returns `None` if it is empty.
 pub fn scope_message(scope: &Scope) -> Option<v1::CredentialScope> {
     (!scope.is_empty()).then(|| v1::CredentialScope {
-        owner: scope.owner.as_ref().map(ToString::to_string).unwrap_or_default(),
+        owner: scope.owner.as_ref().map_or_default(ToString::to_string),
         kinds: scope.kinds.iter().map(|kind| resource::resource_kind(*kind).into()).collect(),
         gateway_bridges: scope.gateway_bridges.iter().map(ToString::to_string).collect(),
-        vids: scope.vids.as_ref().map(ToString::to_string).unwrap_or_default(),
+        vids: scope.vids.as_ref().map_or_default(ToString::to_string),
     })
 }
 

@@ -112,7 +112,7 @@ fn drill_to_wire(drill: &Drill) -> cluster::Drill {
     let gateway = drill.gateway.as_ref();
     cluster::Drill {
         id: drill.member.0,
-        gateway_bridge: gateway.map(ToString::to_string).unwrap_or_default(),
+        gateway_bridge: gateway.map_or_default(ToString::to_string),
     }
 }
 

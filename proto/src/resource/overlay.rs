@@ -127,7 +127,7 @@ impl From<&Bridge> for v1::Bridge {
             admin: super::admin(bridge.admin),
             neighbor_suppression: bridge.neighbor_suppression,
             mss_clamp: bridge.mss_clamp,
-            flood_group: bridge.flood_group.map(|group| group.to_string()).unwrap_or_default(),
+            flood_group: bridge.flood_group.map_or_default(|group| group.to_string()),
         }
     }
 }

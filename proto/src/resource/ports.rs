@@ -71,7 +71,7 @@ impl From<&TrunkPort> for v1::Trunk {
             host: text(trunk.binding().map(|binding| &binding.host)),
             interface: text(trunk.binding().map(|binding| &binding.interface)),
             lag: text(lag),
-            allowed: trunk.allowed.as_ref().map(ranges).unwrap_or_default(),
+            allowed: trunk.allowed.as_ref().map_or_default(ranges),
             allowed_none: trunk.allowed.as_ref().and_then(|set| set.is_empty().then_some(true)),
             preferred: ranges(&trunk.preferred),
             native_vid: trunk.native.map(raw),

@@ -1,5 +1,7 @@
 //! Failures as gRPC statuses.
 
+use std::assert_matches;
+
 use proto::failure::*;
 use proto::v1::ErrorReason;
 use tonic::{Code, Status};
@@ -27,7 +29,7 @@ fn only_retryable_failures_carry_a_retry_delay() {
         let status = Status::from(Failure::new(reason, "later"));
         let delay = status.get_error_details().retry_info().and_then(|info| info.retry_delay);
         assert_eq!(delay, reason.retry_delay(), "{reason:?}");
-        assert!(matches!(reason.code(), Code::Unavailable | Code::ResourceExhausted));
+        assert_matches!(reason.code(), Code::Unavailable | Code::ResourceExhausted);
     }
     for reason in never {
         let status = Status::from(Failure::new(reason, "never"));

@@ -1,5 +1,6 @@
 //! The encoding of commands, answers and states.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use bridge_model::replicated::{
@@ -131,13 +132,13 @@ fn decoding_a_command_or_state_of_a_newer_log_version_fails() {
     assert_eq!(error, DecodeError::Newer { field: "command".into(), version: VERSION + 1 });
     assert!(error.to_string().contains("newer version of sluice"), "{error}");
     let message = cluster::State { version: VERSION + 1, ..empty_state() };
-    assert!(matches!(state("state", &message), Err(DecodeError::Newer { .. })));
+    assert_matches!(state("state", &message), Err(DecodeError::Newer { .. }));
 }
 
 #[test]
 fn unknown_action_from_a_newer_version_is_a_decode_error() {
     let mut bytes = cluster::Command { action: None, ..begin() }.encode_to_vec();
-    assert!(matches!(decode_command(&bytes), Err(DecodeError::Newer { .. })));
+    assert_matches!(decode_command(&bytes), Err(DecodeError::Newer { .. }));
     // Field 99, an empty message.
     bytes.extend([0x9a, 0x06, 0x00]);
     let error = decode_command(&bytes).unwrap_err();
@@ -157,7 +158,7 @@ fn unknown_action_from_a_newer_version_is_a_decode_error() {
 #[test]
 fn malformed_or_empty_bytes_give_a_decode_error() {
     let error = decode_command(&[0xff]).unwrap_err();
-    assert!(matches!(error, DecodeError::Octets { what: "command", .. }), "{error:?}");
+    assert_matches!(error, DecodeError::Octets { what: "command", .. });
     assert_eq!(at_fault(decode_command(&[])), "command.version");
     assert_eq!(at_fault(decode_state(&[])), "state.version");
 }

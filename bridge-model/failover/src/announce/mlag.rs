@@ -31,7 +31,7 @@ impl Service {
     pub fn of_siblings(gateway: &Gateway, topology: &Topology, here: &Name) -> Services {
         let mut services = Services::new();
         for trunk in topology.trunks.values() {
-            let hosts = topology.lag_of_trunk(trunk).map(Lag::hosts).unwrap_or_default();
+            let hosts = topology.lag_of_trunk(trunk).map_or_default(Lag::hosts);
             for &host in hosts.iter().filter(|host| **host != here && hosts.contains(&here)) {
                 let service = match gateway.cover(host, &trunk.gateway_bridge) {
                     Cover::None if gateway.is_present(host) => Self::Leaving,

@@ -61,7 +61,7 @@ fn needed_assignment(
     let Some(next) = propose(present, wanted)? else { return Ok(None) };
     // When leases begin, the statically elected DF keeps its VIDs: under the first assignment it forwards without a
     // lease.
-    let passed_over = old.map(|old| old.passed_over.clone()).unwrap_or_default();
+    let passed_over = old.map_or_default(|old| old.passed_over.clone());
     let elected = is_first.then(|| forwarders(&state.topology, &passed_over));
     let line = |name: &Name, vid, line: DfPair| {
         let candidates = wanted.segments.get(name).into_iter().flatten();

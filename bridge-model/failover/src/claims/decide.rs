@@ -122,7 +122,7 @@ impl Segment {
     /// Returns the VIDs that `host` has withdrawn, because its switch port lacks them (rule CL8).
     fn withdrawn_by(&self, context: &Context<'_>, host: &Name) -> VlanSet {
         let fault = context.facts.trunk_faults.get(&(self.name.clone(), host.clone()));
-        fault.map(|fault| fault.withdrawn.clone()).unwrap_or_default()
+        fault.map_or_default(|fault| fault.withdrawn.clone())
     }
 
     /// Returns the VIDs that siblings have withdrawn, and that this host can forward only by adoption.

@@ -164,7 +164,7 @@ impl Claim {
         }
         bytes.extend(u16::try_from(states.len()).unwrap_or(u16::MAX).to_be_bytes());
         bytes.extend(states);
-        bytes.extend(key.map(|key| key.tag(&bytes)).unwrap_or_default());
+        bytes.extend(key.map_or_default(|key| key.tag(&bytes)));
         bytes
     }
 

@@ -227,7 +227,7 @@ impl Segment {
         let Transmitter { sequence, .. } = self.transmitter;
         let carried = &self.layout.own.carried;
         let vid = sequence.checked_rem(carried.len()).and_then(|nth| carried.iter().nth(nth));
-        let overlay = vid.map(|vid| site.overlay(&self.name, vid, sequence)).unwrap_or_default();
+        let overlay = vid.map_or_default(|vid| site.overlay(&self.name, vid, sequence));
         let copy = |is_for_sibling, to| {
             let flags = Flags { is_for_sibling, ..claim.flags };
             Outgoing { claim: Claim { flags, overlay, ..claim.clone() }, to }

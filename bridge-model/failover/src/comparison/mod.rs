@@ -244,7 +244,7 @@ impl Comparison {
         let served_by = |host: &Name| {
             self.by_segment(|name, segment| {
                 let report = self.reports.get(host).filter(|_| segment.siblings.contains(host));
-                report.map(|report| report.served_on(name)).unwrap_or_default()
+                report.map_or_default(|report| report.served_on(name))
             })
         };
         let siblings: Vec<(Name, Vids)> =

@@ -66,7 +66,7 @@ impl DataPlane<'_> {
             // All members of a LAG classify VLANs alike, so one working member is enough.
             let mut working = self.working_interfaces(trunk).into_iter();
             let open = working.find(|id| is_open(&self.deadline_slot(trunk, *id)));
-            let forwarded = open.map(|id| running.bridged(gateway, id)).unwrap_or_default();
+            let forwarded = open.map_or_default(|id| running.bridged(gateway, id));
             let mut states = self.states(trunk, continuity.get(&trunk.name));
             if has_lost_underlay {
                 let links = topology.links_of(gateway).filter(|link| self.has_vni(&link.bridge));

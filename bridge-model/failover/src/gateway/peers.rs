@@ -18,7 +18,7 @@ impl Gateway {
             let forwarded = if *host == self.host {
                 claimed(&self.open_vids(|_| true))
             } else {
-                claims.get(host).map(claimed).unwrap_or_default()
+                claims.get(host).map_or_default(claimed)
             };
             peers.insert(trunk.clone(), PeerState { cover: self.cover(host, segment), forwarded });
         }

@@ -62,7 +62,7 @@ impl Standby {
     fn vids(&self, groups: &BTreeSet<VlanGroupId>) -> Vids {
         let of =
             |leases: &Leases| vids::of_groups(&leases.assignments, |id, _| groups.contains(&id));
-        self.leases.as_ref().map(of).unwrap_or_default()
+        self.leases.as_ref().map_or_default(of)
     }
 
     fn is_of_generation(&self, leases: Option<&Leases>) -> bool {
@@ -94,9 +94,7 @@ impl Gateway {
     /// Returns the VIDs that this host may forward now, under the assignment of the newest tables.
     pub fn leased(&self) -> Vids {
         let leases = self.standby.leases.as_ref();
-        leases
-            .map(|leases| self.entitled(leases, |deadline| deadline > self.now))
-            .unwrap_or_default()
+        leases.map_or_default(|leases| self.entitled(leases, |deadline| deadline > self.now))
     }
 
     /// Whether the takeover thread has work, or waits for the workers.
@@ -111,7 +109,7 @@ impl Gateway {
             (self.standby.in_force, self.standby.marked) = (StandbyGroups::default(), None);
         }
         if self.standby.leases.as_ref() != leases {
-            let held = leases.map(|leases| self.held_by(leases)).unwrap_or_default();
+            let held = leases.map_or_default(|leases| self.held_by(leases));
             self.standby.in_force.taken.retain(|group| held.taken.contains(group));
             self.standby.in_force.rerouted.retain(|group| held.rerouted.contains(group));
             (self.standby.leases, self.standby.held) = (leases.cloned(), held);

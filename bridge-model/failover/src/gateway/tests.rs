@@ -136,7 +136,7 @@ impl Bench {
     /// Applies the next leases to the host view, and returns the open VIDs.
     fn compile(&mut self) -> Vec<u16> {
         self.view.leases = self.gateway.leases(NOW, self.view.leases.as_ref());
-        self.view.leases.as_ref().map(open).unwrap_or_default()
+        self.view.leases.as_ref().map_or_default(open)
     }
 
     /// Publishes the next tables, and returns the trunk's deadline.

@@ -326,10 +326,5 @@ impl Endpoint {
 /// Whether the peer of `path` could take the VLANs of this endpoint.
 fn cover(readings: &Readings, path: &Path) -> Cover {
     let is_in_use = path.report().is_some_and(|report| !report.is_withdrawn);
-    readings
-        .peers
-        .get(&path.peer.name)
-        .filter(|_| is_in_use)
-        .map(|peer| peer.cover)
-        .unwrap_or_default()
+    readings.peers.get(&path.peer.name).filter(|_| is_in_use).map_or_default(|peer| peer.cover)
 }

@@ -169,7 +169,7 @@ impl VlanReport {
             let is_set = |(byte, bit): (usize, u8)| bitmap[byte] & bit != 0;
             VlanId::all().filter(|vid| is_set(bit_position(*vid))).collect()
         };
-        let [first, second] = [0, 1].map(|at| bitmaps.get(at).map(vids).unwrap_or_default());
+        let [first, second] = [0, 1].map(|at| bitmaps.get(at).map_or_default(vids));
         Some(Self {
             unheard: second.difference(&first),
             lacking: first.difference(&second),

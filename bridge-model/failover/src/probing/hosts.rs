@@ -29,7 +29,7 @@ pub(super) fn faults<'a>(
                 fault.silence = fault.silence.min(silence);
                 let detection = path.map(|path| path.detection_of_missing_vlan(timing));
                 fault.detection = fault.detection.max(detection.unwrap_or_default());
-                usable.add(&in_use.map(|vids| vids.difference(withdrawn)).unwrap_or_default());
+                usable.add(&in_use.map_or_default(|vids| vids.difference(withdrawn)));
             };
         let in_use = (!endpoint.is_withdrawn()).then_some(&endpoint.plan.vids);
         add(here, in_use, &endpoint.withdrawn_vids(), None);

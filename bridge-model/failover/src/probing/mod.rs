@@ -254,7 +254,7 @@ impl Prober {
 
     /// The VLANs of this trunk in which any frame is evidence.
     pub fn suspect_vlans(&self, trunk: &Name) -> VlanSet {
-        self.position(trunk).map(|at| self.endpoints[at].suspect_vlans()).unwrap_or_default()
+        self.position(trunk).map_or_default(|at| self.endpoints[at].suspect_vlans())
     }
 
     /// The peers of all endpoints, each with its host and gateway bridge.

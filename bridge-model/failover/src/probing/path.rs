@@ -116,7 +116,7 @@ impl Path {
     }
 
     pub(super) fn finding(&self) -> Finding {
-        self.session.as_ref().map(|session| session.finding).unwrap_or_default()
+        self.session.as_ref().map_or_default(|session| session.finding)
     }
 
     pub(super) fn report(&self) -> Option<&Report> {
@@ -152,7 +152,7 @@ impl Path {
 
     /// The VLANs that the peer's host forwards.
     pub(super) fn forwarded(&self, readings: &Readings) -> VlanSet {
-        readings.peers.get(&self.peer.name).map(|peer| peer.forwarded.clone()).unwrap_or_default()
+        readings.peers.get(&self.peer.name).map_or_default(|peer| peer.forwarded.clone())
     }
 
     /// Whether individual data frames could help to locate a fault.
@@ -195,7 +195,7 @@ impl Path {
     /// Applies `select` to the peer's word on single VLANs, which counts only while the path as a whole works.
     fn vlans_where(&self, select: impl FnOnce(&VlanReport) -> VlanSet) -> VlanSet {
         let report = self.report().filter(|_| self.finding() == Finding::Passing);
-        report.map(|report| select(&report.vlans)).unwrap_or_default()
+        report.map_or_default(|report| select(&report.vlans))
     }
 
     /// The VLANs in which signals pass both ways.

@@ -5,6 +5,8 @@ mod own_frames;
 mod racks;
 mod vlans;
 
+use std::assert_matches;
+
 use bridge_model::compile::{HostView, InterfaceView, Link};
 use bridge_model::topology::Topology;
 use bridge_model::types::MacAddr;
@@ -260,10 +262,8 @@ fn r8_faulty_trunk_is_withdrawn_within_500_ms_given_other_traffic() {
             bench.run(2 * SECOND);
             assert_eq!(bench.blamed, [trunk(at)].into());
             let problems = bench.probers[hosts[at]].problems();
-            assert!(
-                matches!(problems[..], [(_, Problem::Silent { fault: found, .. })] if found == fault),
-                "{hosts:?}, {fault:?}: {problems:?}"
-            );
+            assert_matches!(problems[..], [(_, Problem::Silent { fault: found, .. })] if found == fault,
+                "{hosts:?}, {fault:?}: {problems:?}");
         }
     }
 }

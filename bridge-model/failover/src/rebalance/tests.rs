@@ -1,5 +1,6 @@
 //! Tests of plans, of their steps, and of where new VLANs start.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -211,10 +212,10 @@ fn r7_step_waits_for_as_long_as_a_gateway_announces() {
         cluster.overview.view.get_mut(&NodeId(2)).unwrap().flags.announcing = is_announcing;
         rebalancer.handle(Duration::from_secs(seconds), &cluster.state, &cluster.overview)
     };
-    assert!(matches!(
+    assert_matches!(
         [step(0, true), step(25, true), step(26, false)],
         [Step::Wait, Step::Wait, Step::Propose(_)]
-    ));
+    );
 }
 
 #[test]

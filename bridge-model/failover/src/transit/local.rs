@@ -50,7 +50,7 @@ impl LocalTransit {
         self.members = members;
         let mut before = std::mem::take(&mut self.groups);
         for (gateway, trunks) in trunks(host) {
-            let cable = before.remove(gateway).map(|group| group.cable).unwrap_or_default();
+            let cable = before.remove(gateway).map_or_default(|group| group.cable);
             let linked = host.topology.linked_vids(gateway);
             self.groups.insert(gateway.clone(), Group { trunks, linked, cable });
         }

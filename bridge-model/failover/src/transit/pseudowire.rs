@@ -380,13 +380,13 @@ impl Session {
     }
 
     fn active(&self) -> VlanSet {
-        self.port.as_ref().map(|port| port.active[0].union(&port.active[1])).unwrap_or_default()
+        self.port.as_ref().map_or_default(|port| port.active[0].union(&port.active[1]))
     }
 
     /// The VLANs that both ports forward, so that the pseudowire is their path between the switches.
     fn interconnected(&self) -> VlanSet {
         let far = self.far.as_ref().filter(|_| self.is_joined);
-        far.map(|far| far.active.intersection(&self.active())).unwrap_or_default()
+        far.map_or_default(|far| far.active.intersection(&self.active()))
     }
 
     /// However slow the site's timers are, a one-way underlay must close the gates before the tree opens a port.

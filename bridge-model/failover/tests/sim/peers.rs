@@ -68,7 +68,7 @@ impl World {
             peers.signs.insert(peer.name.clone(), signs.strongest());
         }
         let has_returned = |(name, sign): &(&Name, &Sign)| {
-            sign.reach().is_better_than(before.get(*name).map(|it| it.reach()).unwrap_or_default())
+            sign.reach().is_better_than(before.get(*name).map_or_default(|it| it.reach()))
         };
         let returned: BTreeSet<Name> =
             peers.signs.iter().filter(has_returned).map(|(name, _)| name.clone()).collect();

@@ -138,8 +138,7 @@ impl World {
         let report = process
             .data_plane
             .as_ref()
-            .map(|plane| plane.member_report(own, &process.status.peers.outcome))
-            .unwrap_or_default();
+            .map_or_default(|plane| plane.member_report(own, &process.status.peers.outcome));
         for to in 0..HOSTS {
             if to == host || self.plan.layout.may_vote(host) && self.connects(host, to) {
                 let now = self.hosts[to].clock.read(self.now);

@@ -134,7 +134,7 @@ impl World {
         let busy = plan.ready() - plan.scaled(100)..plan.last_change() + plan.scaled(200);
         let vms = vms.map(|vm| (vm, random.between(busy.start, busy.end))).collect();
         let mut world = Self {
-            switches: plan.tree.map(Switches::new).unwrap_or_default(),
+            switches: plan.tree.map_or_default(Switches::new),
             plan,
             now: 0,
             random,

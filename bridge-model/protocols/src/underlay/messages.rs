@@ -121,7 +121,7 @@ impl Machine {
             .iter()
             .map(|(len, paths)| (*len, paths.iter().filter(has_carrier).cloned().collect()));
         let usable = configured.chain(learned).filter(|(_, paths)| !paths.is_empty());
-        usable.min_by_key(|(len, _)| Reverse(*len)).map(|(_, paths)| paths).unwrap_or_default()
+        usable.min_by_key(|(len, _)| Reverse(*len)).map_or_default(|(_, paths)| paths)
     }
 
     /// The path to an address in the prefix of a link with carrier.

@@ -157,7 +157,7 @@ impl Neighbor {
     /// The time between two solicitations, if the neighbour has failed.
     pub(super) fn time_to_find(&self) -> Duration {
         let due = self.due.filter(|_| self.has_failed());
-        due.map(|due| due.saturating_sub(self.last_solicited)).unwrap_or_default()
+        due.map_or_default(|due| due.saturating_sub(self.last_solicited))
     }
 
     pub(super) fn view(&self, link: UnderlayId, ip: IpAddr) -> NeighborView {

@@ -190,7 +190,7 @@ impl Peer {
     fn lag(&self, net: &Net) -> Duration {
         let lags = self.paths.iter().map(|path| {
             let neighbor = net.neighbors.get(&LinkAddress::of(&path.table));
-            let to_return = neighbor.map(Neighbor::time_to_find).unwrap_or_default();
+            let to_return = neighbor.map_or_default(Neighbor::time_to_find);
             to_return.max(match (&self.watch, neighbor) {
                 (Some(watch), _) => watch.lag(),
                 (None, Some(one)) if path.table.next_hop == self.remote => one.time_to_miss(),

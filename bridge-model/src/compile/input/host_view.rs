@@ -257,7 +257,7 @@ impl HostView {
     /// The MAC of the underlay links on a LAG. It is not that of a member, which may be absent at a start, be replaced,
     /// or leave the LAG and appear on another switch port.
     pub fn lag_mac(&self, lag: &Name) -> MacAddr {
-        let host = self.host.as_str().bytes().chain([b'/']);
+        let host = self.host.as_str().bytes().chain(*b"/");
         election::derived_mac(self.system_id.octets().into_iter().chain(host), lag)
     }
 

@@ -82,7 +82,7 @@ fn system_mac(view: &HostView, lag: &Lag) -> MacAddr {
         return configured.get();
     }
     if lag.hosts().len() > 1 {
-        let first = lag.members.first().map(ToString::to_string).unwrap_or_default();
+        let first = lag.members.first().map_or_default(ToString::to_string);
         return election::derived_mac(first.bytes(), &lag.name);
     }
     view.system_id

@@ -51,7 +51,7 @@ pub(crate) fn build(local: &Local<'_>, previous: &[ProbedPort]) -> Vec<ProbedPor
 
 fn bridge_ports(local: &Local<'_>, trunk: &LocalTrunk<'_>, previous: &[ProbedPort]) -> BridgePorts {
     let previous = previous.iter().find(|one| one.port == trunk.trunk.name);
-    let mut bridge_ports = previous.map(|one| one.bridge_ports.clone()).unwrap_or_default();
+    let mut bridge_ports = previous.map_or_default(|one| one.bridge_ports.clone());
     for key in local.extent.removed_from(&trunk.gateway.name) {
         bridge_ports.remove(&(Some(key.vid), key.inner_vid));
     }

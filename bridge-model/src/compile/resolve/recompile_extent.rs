@@ -90,7 +90,7 @@ impl Extent {
 
     /// Returns the subset of a gateway bridge's `vids` that is in the extent.
     pub(crate) fn intersect_vids(&self, gateway: &Name, vids: &VlanSet) -> VlanSet {
-        self.vids.get(gateway).map(|ours| ours.intersection(vids)).unwrap_or_default()
+        self.vids.get(gateway).map_or_default(|ours| ours.intersection(vids))
     }
 
     /// The removed VLAN links of a gateway bridge.
@@ -153,7 +153,7 @@ impl Extent {
         for (_, was, is) in old.tunnels.diff(&new.tunnels) {
             let [before, now]: [BTreeSet<&Name>; 2] =
                 [was, is].map(|one| one.into_iter().flat_map(|one| &one.bridges).collect());
-            let [from, to] = [was, is].map(|one| one.map(|it| it.vnis.clone()).unwrap_or_default());
+            let [from, to] = [was, is].map(|one| one.map_or_default(|it| it.vnis.clone()));
             let (names, ranges) = if is_same_endpoint(was, is) {
                 (&before ^ &now, [from.difference(&to), to.difference(&from)])
             } else {

@@ -248,7 +248,7 @@ impl<'a> Underlay<'a> {
         });
         let usable = configured.chain(learned).filter(|(_, paths)| !paths.is_empty());
         let best = usable.min_by_key(|(prefix, _)| std::cmp::Reverse(prefix.prefix_len()));
-        best.map(|(_, paths)| paths).unwrap_or_default()
+        best.map_or_default(|(_, paths)| paths)
     }
 
     /// The link with carrier whose subnet contains `address`. If several do, the longest prefix wins, then the first

@@ -64,8 +64,7 @@ fn kept_vids(before: &Topology, site: &Topology, trunk: &TrunkPort) -> VlanSet {
     let old = before.trunks.get(&trunk.name);
     old.filter(|old| old.gateway_bridge == trunk.gateway_bridge)
         .filter(|old| old.attachment == trunk.attachment || share_host(site, old, trunk))
-        .map(|old| linked_vids(site, old).intersection(&linked_vids(site, trunk)))
-        .unwrap_or_default()
+        .map_or_default(|old| linked_vids(site, old).intersection(&linked_vids(site, trunk)))
 }
 
 fn share_host(site: &Topology, trunk: &TrunkPort, other: &TrunkPort) -> bool {

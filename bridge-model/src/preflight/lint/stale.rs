@@ -86,7 +86,7 @@ impl<'a> Search<'a> {
             self.stale.checks.insert(Check::Seeds(name.clone()));
             self.trunks_of.extend(index.links_of_bridge(name).map(|key| &key.gateway_bridge));
             let policy = |bridge: Option<&Bridge>| {
-                bridge.map(|it| (it.mac_policy, it.transparent)).unwrap_or_default()
+                bridge.map_or_default(|it| (it.mac_policy, it.transparent))
             };
             if policy(old) != policy(new) {
                 self.stale.add(Kind::AccessPort, index.ports_of_bridge(name));

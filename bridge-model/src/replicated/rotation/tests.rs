@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use super::super::{
     Action, Answer, ApiRole, Author, Command, LogVersion, Member, MemberRole, Members, Refusal,
     Scope, Token, TokenDigest, Tokens, WallTime,
@@ -73,7 +75,7 @@ fn ca_rotation_waits_for_all_members_and_operator_finish() {
     let mut state = started();
     done(&mut state, Trust, &[1, 2]);
     assert_eq!(phase(&state), Some(Trust));
-    assert!(matches!(step(&mut state, RotationStep::Finish), Err(RotationRefusal::TooEarly(_))));
+    assert_matches!(step(&mut state, RotationStep::Finish), Err(RotationRefusal::TooEarly(_)));
 
     done(&mut state, Trust, &[3]);
     done(&mut state, Reissue, &[1, 3]);
@@ -86,7 +88,7 @@ fn ca_rotation_waits_for_all_members_and_operator_finish() {
     assert_eq!(state.ca_state.retired, [CaId([1; 32]), CaId([2; 32])].into());
 
     done(&mut state, Retire, &[1, 2]);
-    assert!(matches!(step(&mut state, start(20)), Err(RotationRefusal::InProgress(_))));
+    assert_matches!(step(&mut state, start(20)), Err(RotationRefusal::InProgress(_)));
     done(&mut state, Retire, &[3]);
     assert_eq!(phase(&state), None);
 }
@@ -120,7 +122,7 @@ fn ca_rotation_waits_for_new_but_not_removed_members() {
         Action::Admit { member: member(4), token: join.digest, supported: LogVersion::NEWEST },
     );
 
-    assert!(matches!(step(&mut state, RotationStep::Finish), Err(RotationRefusal::TooEarly(_))));
+    assert_matches!(step(&mut state, RotationStep::Finish), Err(RotationRefusal::TooEarly(_)));
 }
 
 #[test]
@@ -146,5 +148,5 @@ fn ca_rotation_can_be_aborted_only_in_trust_phase() {
     done(&mut state, Trust, &[3]);
     assert_eq!(phase(&state), Some(Trust));
     done(&mut state, Trust, &[1, 2]);
-    assert!(matches!(step(&mut state, RotationStep::Abort), Err(RotationRefusal::TooLate(_))));
+    assert_matches!(step(&mut state, RotationStep::Abort), Err(RotationRefusal::TooLate(_)));
 }

@@ -53,7 +53,7 @@ impl VniRanges {
             all.tunnels.push(tunnel.name.clone());
             let of_zone = all.overlaps_by_zone.entry(tunnel.zone.clone()).or_default();
             for &(first, last) in tunnel.vnis.ranges() {
-                let bits = u32::BITS - (first ^ last).leading_zeros();
+                let bits = (first ^ last).bit_width();
                 all.ranges.push(Range {
                     block: (bits, first >> bits),
                     tunnel: number,

@@ -1,5 +1,6 @@
 //! Property tests of the tables of every host in generated sites.
 
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bridge_model::compile::{
@@ -97,7 +98,7 @@ fn check_references(tables: &Tables) {
         match class {
             Class::Forward { fid, bridge_port } => {
                 let route = tables.fids[fid.index()].bridge_ports[bridge_port.index()].route;
-                assert!(matches!(route, BridgePortRoute::Port { .. }), "{class:?} is {route:?}");
+                assert_matches!(route, BridgePortRoute::Port { .. }, "{class:?} is {route:?}");
             }
             Class::Underlay(link) | Class::Kernel(link) => {
                 assert!(link.index() < tables.underlay.links.len());

@@ -1,5 +1,7 @@
 //! Tests of underlay interfaces, compile notes, and IDs that survive overlay changes.
 
+use std::assert_matches;
+
 use bridge_model::catalog::reason::{DropReason, PuntReason};
 use bridge_model::compile::{
     Class, Compiled, HostView, Numbering, ReservedAction, Scope, TaggedClasses, UnderlayTable,
@@ -66,7 +68,7 @@ fn c7_tagged_underlay_link_coexists_with_access_port_or_trunk() {
     let bpdu = ReservedAction::Drop(DropReason::BpduOnAccess);
     let found = site(&on_vlan("vm1"));
     let (untagged, forty, nine, reserved) = interface(&found, "vm1");
-    assert!(matches!(untagged, Class::Forward { .. }));
+    assert_matches!(untagged, Class::Forward { .. });
     assert_eq!((forty, nine), (underlay.clone(), drop(DropReason::TaggedOnAccess)));
     assert_eq!(reserved, [ReservedAction::Drop(DropReason::Reserved), bpdu]);
     let mut topology = topology(&format!(
@@ -79,7 +81,7 @@ fn c7_tagged_underlay_link_coexists_with_access_port_or_trunk() {
     let (untagged, forty, nine, reserved) = interface(&found, "eth1");
     assert_eq!(untagged, drop(DropReason::UntaggedOnTrunk));
     assert_eq!(forty, underlay);
-    assert!(matches!(nine, Class::Forward { .. }));
+    assert_matches!(nine, Class::Forward { .. });
     assert_eq!(reserved[1], ReservedAction::Consume(PuntReason::Bpdu));
     // Disabling the trunk leaves the underlay link up. Losing carrier takes the link down too.
     topology.trunks.get_mut("t").unwrap().admin = AdminState::Down;

@@ -51,5 +51,5 @@ fn measure_building_4094_vlans_one_command_at_a_time() {
     let start = Instant::now();
     let copy = Topology::clone(&cluster.state.topology);
     println!("one copy of the site: {:?}", start.elapsed());
-    assert!(copy == *cluster.state.topology);
+    assert_eq!(copy, *cluster.state.topology);
 }

@@ -1,5 +1,6 @@
 //! Tests of commit-confirmed changes, rollback and restore.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use bridge_model::replicated::{
@@ -191,7 +192,7 @@ fn restore_replaces_site_and_is_validated() {
     assert_eq!(again, Answer::Unchanged(revision(&answer)));
     saved.put(link("other", 2, "nowhere"));
     let refusal = cluster.refused(Action::Restore(Box::new(saved)));
-    assert!(matches!(refusal, Refusal::Limits(_)), "{refusal}");
+    assert_matches!(refusal, Refusal::Limits(_), "{refusal}");
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Tests of owners and of the limits of credentials.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use bridge_model::replicated::{
@@ -114,7 +115,7 @@ fn touching_another_owners_object_takes_force() {
         for who in [PERSON, ANSIBLE] {
             let mut cluster = shared();
             let refusal = cluster.refusal(who, action.clone());
-            assert!(matches!(refusal, Refusal::OtherOwner { .. }), "{action:?}: {refusal}");
+            assert_matches!(refusal, Refusal::OtherOwner { .. }, "{action:?}: {refusal}");
             revision(&cluster.act(&format!("{who} force"), action.clone()));
         }
     }
@@ -123,7 +124,7 @@ fn touching_another_owners_object_takes_force() {
 #[test]
 fn object_keeps_its_owner_unless_it_is_taken_over_by_force() {
     let mut cluster = shared();
-    assert!(matches!(cluster.act(PERSON, change(vec![put(bridge("net"))])), Answer::Unchanged(_)));
+    assert_matches!(cluster.act(PERSON, change(vec![put(bridge("net"))])), Answer::Unchanged(_));
     cluster.refusal(ANSIBLE, change(vec![put(bridge("net"))]));
     cluster.edit(ANSIBLE, vec![put(transparent("web"))]);
     assert_eq!(cluster.objects(), "db net@neutron web gw gw/100@neutron");
@@ -183,7 +184,7 @@ fn controller_works_beside_a_pending_change_and_outlasts_its_rollback() {
         (NEUTRON, change(vec![put(bridge("db"))])),
         (NEUTRON, change(vec![put(transparent("web"))])),
     ] {
-        assert!(matches!(cluster.refusal(who, action), Refusal::TrialPending(_)));
+        assert_matches!(cluster.refusal(who, action), Refusal::TrialPending(_));
     }
     for action in [Action::Confirm(pending), Action::Revert { revision: pending, expired: false }] {
         assert_eq!(cluster.refusal(NEUTRON, action), Refusal::TrialOfOtherOwner(pending));
@@ -212,7 +213,7 @@ fn forced_rollback_of_later_changes_does_not_confirm_a_pending_change() {
     let pending = revision(&cluster.act(PERSON, on_trial(vec![put(gateway("new"))])));
     cluster.edit(NEUTRON, vec![put(bridge("a"))]);
 
-    assert!(matches!(cluster.refusal("force", back_to(pending)), Refusal::TrialPending(_)));
+    assert_matches!(cluster.refusal("force", back_to(pending)), Refusal::TrialPending(_));
     assert!(cluster.state.pending_confirm.is_some());
 }
 
@@ -236,11 +237,11 @@ fn limits_of_a_credential_hold_on_every_path_even_with_force() {
         Action::Restore(Box::default()),
     ] {
         let refusal = cluster.refusal(who, action.clone());
-        assert!(matches!(refusal, Refusal::OutOfScope { .. }), "{action:?}: {refusal}");
+        assert_matches!(refusal, Refusal::OutOfScope { .. }, "{action:?}: {refusal}");
     }
     let pending = revision(&cluster.act(PERSON, on_trial(vec![put(gateway("third"))])));
     for action in [Action::Confirm(pending), Action::Revert { revision: pending, expired: false }] {
-        assert!(matches!(cluster.refusal(who, action), Refusal::OutOfScope { .. }));
+        assert_matches!(cluster.refusal(who, action), Refusal::OutOfScope { .. });
     }
 }
 

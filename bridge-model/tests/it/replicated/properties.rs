@@ -1,5 +1,6 @@
 //! Property tests of the state machine's invariants under generated command sequences.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -368,5 +369,5 @@ fn only_one_of_two_conflicting_vlan_links_is_accepted() {
     let mut cluster = small();
     cluster.change(vec![super::put(link("gw", 10, "web"))]);
     let refusal = cluster.refused(change(vec![super::put(link("gw", 11, "web"))]));
-    assert!(matches!(refusal, Refusal::Limits(_)), "{refusal}");
+    assert_matches!(refusal, Refusal::Limits(_), "{refusal}");
 }

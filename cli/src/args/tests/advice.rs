@@ -78,7 +78,7 @@ fn commands_in_messages_parse() {
 #[test]
 fn examples_in_help_parse() {
     fn examples(command: &clap::Command) -> String {
-        let own = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+        let own = command.get_after_help().map_or_default(ToString::to_string);
         command.get_subcommands().map(examples).fold(own, |all, more| all + "\n" + &more)
     }
     let text = examples(&Arguments::command());

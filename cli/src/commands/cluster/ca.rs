@@ -39,7 +39,7 @@ fn listing(answer: &GetCredentialsResponse) -> String {
     for held in &answer.certificates {
         table.row(vec![
             held.usage.clone(),
-            held.expire_time.as_ref().map(utc_time).unwrap_or_default(),
+            held.expire_time.as_ref().map_or_default(utc_time),
             held.sha256.chars().take(16).collect(),
             Escaped(&held.subject).to_string(),
         ]);

@@ -107,7 +107,7 @@ fn cells(token: &TokenInfo) -> [String; 5] {
         ),
         None => ("", String::new()),
     };
-    let end = token.expire_time.as_ref().map(utc_time).unwrap_or_default();
+    let end = token.expire_time.as_ref().map_or_default(utc_time);
     let end = if token.expired { format!("{end} (expired)") } else { end };
     let scope = proto::replicated::scope("scope", token.scope.as_ref());
     let scope = scope.map_or_else(|_| "see -o yaml".to_owned(), |scope| scope.to_string());

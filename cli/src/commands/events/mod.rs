@@ -75,7 +75,7 @@ fn request(given: &Events) -> ListEventsRequest {
         actions: given.action.clone(),
         min_severity: severity.into(),
         object: object.unwrap_or_default().to_owned(),
-        mac: mac.map(|mac| mac.to_string()).unwrap_or_default(),
+        mac: mac.map_or_default(|mac| mac.to_string()),
         vid: given.vid.map(|vid| vid.get().into()),
         since: given.since.map(timestamp),
         until: given.until.map(timestamp),

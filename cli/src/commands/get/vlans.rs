@@ -204,9 +204,9 @@ fn describe(site: &Topology, links: &[&VlanLink], ports: &[Port]) -> Vec<Vlan> {
             forwarder: String::new(),
             forwarding_trunks: names(&forwards),
             access_ports: access_ports.get(&link.bridge).cloned().unwrap_or_default(),
-            description: described.map(|it| it.description.clone()).unwrap_or_default(),
+            description: described.map_or_default(|it| it.description.clone()),
             readiness: None,
-            owner: site.owner_of(&reference(link)).map(ToString::to_string).unwrap_or_default(),
+            owner: site.owner_of(&reference(link)).map_or_default(ToString::to_string),
         }
     };
     links.iter().map(vlan).collect()

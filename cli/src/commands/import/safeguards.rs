@@ -151,9 +151,7 @@ fn cell(row: &Row, column: Column) -> Option<String> {
     match column {
         Column::Name => row.name.clone(),
         Column::Description => row.description.clone(),
-        Column::Vni => {
-            row.has_vni_cell.then(|| row.vni.map(|vni| vni.to_string()).unwrap_or_default())
-        }
+        Column::Vni => row.has_vni_cell.then(|| row.vni.map_or_default(|vni| vni.to_string())),
         Column::Bridge => row.bridge.as_ref().map(ToString::to_string),
         Column::Vid | Column::GatewayBridge | Column::InnerVid => None,
     }

@@ -91,6 +91,8 @@ fn unnamed_links<'a>(site: &'a Topology, named: &[&VlanLink]) -> BTreeMap<&'a st
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     const SITE: &str = "
@@ -111,7 +113,7 @@ vlanLinks:
     #[test]
     fn outer_vid_spares_the_bridges_of_inner_vlans() {
         assert_eq!(changed("gw/10-11", "ageing=60s").unwrap(), 1);
-        assert!(matches!(changed("gw/11", "ageing=60s"), Err(Failure::Usage(_))));
+        assert_matches!(changed("gw/11", "ageing=60s"), Err(Failure::Usage(_)));
     }
 
     #[test]

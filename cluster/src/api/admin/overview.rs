@@ -44,7 +44,7 @@ pub(super) fn cluster(backend: &dyn Backend, applied: Revision) -> v1::Cluster {
     v1::Cluster {
         cluster_id: state.cluster.to_string(),
         member: backend.options().name.to_string(),
-        leader: status.leader.map(|leader| view.name(leader)).unwrap_or_default(),
+        leader: status.leader.map_or_default(|leader| view.name(leader)),
         term: status.term,
         last_index: status.last_index,
         applied_index: status.applied_index,
@@ -166,7 +166,7 @@ impl View<'_> {
         let last_heard = [by_log, heard.map(|heard| heard.age)].into_iter().flatten().min();
         let reported = heard.map(|heard| heard.report.programmed.0);
         let programmed = if is_self { Some(self.applied.0) } else { reported };
-        let version = heard.map(|heard| heard.report.version.clone()).unwrap_or_default();
+        let version = heard.map_or_default(|heard| heard.report.version.clone());
         let leads = self.status.leader == Some(self.status.node);
         let reachable = is_self || last_heard.is_some_and(|age| age < SILENCE);
         // An unreachable member's last report may be out of date, so its VLAN count and findings are used only while it
@@ -175,7 +175,7 @@ impl View<'_> {
         let findings = report.as_ref().and_then(|report| report.findings.clone());
         let findings = findings.filter(|_| reachable);
         v1::ClusterMember {
-            health: findings.as_deref().map(health).unwrap_or_default().into(),
+            health: findings.as_deref().map_or_default(health).into(),
             findings: findings.unwrap_or_default(),
             name: member.name.to_string(),
             id: member.id.to_string(),
@@ -186,7 +186,7 @@ impl View<'_> {
             further_addresses: self.state.further_addresses_of(member.id).to_vec(),
             matched_index: match self.status.matched.get(&member.id) {
                 Some(index) => Some(*index),
-                None => Some(self.status.last_index).filter(|_| leads && is_self),
+                None => (leads && is_self).then_some(self.status.last_index),
             },
             last_heard: last_heard.filter(|_| !is_self).map(wire::duration),
             programmed_revision: programmed.filter(|_| member.role != MemberRole::Witness),
@@ -196,7 +196,7 @@ impl View<'_> {
             reachable,
             drain: self.state.drained.get(&member.id).map(redundancy::to_wire),
             forwarded_vlans: if reachable { forwarded } else { self.observed_links(&member.name) },
-            takeovers: report.map(|report| report.takeovers).unwrap_or_default(),
+            takeovers: report.map_or_default(|report| report.takeovers),
         }
     }
 

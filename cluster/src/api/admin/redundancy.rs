@@ -489,7 +489,7 @@ fn without_backup(backend: &dyn Backend, member: NodeId) -> Vlans {
     if !has_arbiters(&state) {
         return Vlans::new();
     }
-    let generation = state.assignments.as_deref().map(Assignments::generation).unwrap_or_default();
+    let generation = state.assignments.as_deref().map_or_default(Assignments::generation);
     let heard = backend.reports().into_values().filter(|heard| heard.age < SILENCE);
     let reports: Vec<Report> =
         heard.map(|heard| heard.report).chain([backend.own_report()]).collect();

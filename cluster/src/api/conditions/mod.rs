@@ -115,7 +115,7 @@ fn is_faultless(report: &Report) -> bool {
 fn reported(host: &Name, report: &Report) -> View {
     let with_advice = |finding: &v1::Condition| {
         let reason = Reason::ALL.iter().find(|reason| reason.word() == finding.reason);
-        let (effect, remedy) = reason.map(|it| (it.effect(), it.remedy())).unwrap_or_default();
+        let (effect, remedy) = reason.map_or_default(|it| (it.effect(), it.remedy()));
         v1::Condition { effect: effect.to_owned(), remedy: remedy.to_owned(), ..finding.clone() }
     };
     View::Running(by_resource(host, report.findings.iter().flatten().map(with_advice).collect()))

@@ -31,7 +31,7 @@ impl<'a> Placement<'a> {
         let Ok(name) = object.id.parse::<Name>() else { return BTreeSet::new() };
         match object.kind {
             Kind::Host => site.hosts.get(&name).map(|host| &host.name).into_iter().collect(),
-            Kind::Lag => site.lags.get(&name).map(|lag| hosts_of(&lag.members)).unwrap_or_default(),
+            Kind::Lag => site.lags.get(&name).map_or_default(|lag| hosts_of(&lag.members)),
             Kind::Trunk | Kind::AccessPort => self.of_port(&name),
             Kind::GatewayBridge => self.of_gateway(&name),
             Kind::Bridge => {
@@ -41,7 +41,7 @@ impl<'a> Placement<'a> {
             }
             Kind::TunnelZone => self.of_zone(&name),
             Kind::Tunnel => {
-                site.tunnels.get(&name).map(|tunnel| self.of_zone(&tunnel.zone)).unwrap_or_default()
+                site.tunnels.get(&name).map_or_default(|tunnel| self.of_zone(&tunnel.zone))
             }
             // The state of a VLAN link is its readiness, and the timers have none.
             Kind::VlanLink | Kind::Failover | Kind::StaticMac => BTreeSet::new(),

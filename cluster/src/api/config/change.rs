@@ -236,7 +236,7 @@ impl Changer {
         let rest = Outcome { revision: state.revision, differences, notes, ..Outcome::default() };
         if options.validate_only {
             let traffic = Some(predict_traffic(&*self.backend, &*self.host, &state, &site).await?);
-            let owner = options.author.owner().map(ToString::to_string).unwrap_or_default();
+            let owner = options.author.owner().map_or_default(ToString::to_string);
             let scope = &options.author.scope;
             let acting_scope = if scope.is_limited() { scope.terms() } else { Vec::new() };
             return Ok(Outcome { traffic, acting_owner: Some(owner), acting_scope, ..rest });
@@ -305,7 +305,7 @@ impl Changer {
         leader: Option<NodeId>,
         rest: Outcome,
     ) -> Result<Outcome, Rejected> {
-        let leader = leader.map(|leader| self.member_name(leader)).unwrap_or_default();
+        let leader = leader.map_or_default(|leader| self.member_name(leader));
         match answer {
             Answer::Changed(changed) => Ok(Outcome {
                 revision: changed.record.revision,

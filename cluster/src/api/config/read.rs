@@ -99,10 +99,9 @@ impl<'a> Statuses<'a> {
 
     /// Puts the status and the etag into a resource.
     pub(super) fn complete(&self, resource: &mut v1::Resource, stamp: Option<Stamp>) {
-        let changed = stamp.map(|stamp| stamp.changed).unwrap_or_default();
+        let changed = stamp.map_or_default(|stamp| stamp.changed);
         let hosts = self.rows(changed);
-        resource.etag =
-            stamp.map(|stamp| resource::etag_text(Etag(stamp.changed))).unwrap_or_default();
+        resource.etag = stamp.map_or_default(|stamp| resource::etag_text(Etag(stamp.changed)));
         resource.status = Some(v1::ResourceStatus {
             revision: self.state.revision.0,
             programmed: self.applied >= self.state.revision,
@@ -110,7 +109,7 @@ impl<'a> Statuses<'a> {
             effective_mtu: self.effective_mtu(&resource.name),
             reconciling: hosts.iter().any(|host| !host.programmed),
             hosts,
-            create_revision: stamp.map(|stamp| stamp.created.0).unwrap_or_default(),
+            create_revision: stamp.map_or_default(|stamp| stamp.created.0),
             update_revision: changed.0,
             readiness: self.readiness.get(&resource.name).cloned(),
         });
@@ -173,9 +172,9 @@ fn progress(state: &Replicated, backend: &dyn Backend, applied: Revision) -> Vec
             let refused = heard.and_then(|heard| heard.report.refused.as_ref());
             Progress {
                 host,
-                applied: heard.map(|heard| heard.report.programmed).unwrap_or_default(),
+                applied: heard.map_or_default(|heard| heard.report.programmed),
                 last_heard: heard.map(|heard| wire::duration(heard.age)),
-                refusal: refused.map(|(_, why)| why.clone()).unwrap_or_default(),
+                refusal: refused.map_or_default(|(_, why)| why.clone()),
             }
         })
         .collect();
@@ -304,7 +303,7 @@ fn further_differences(
     }
     let Listed { differences, omitted } = listed;
     Ok(v1::ListRevisionsResponse {
-        next_page_token: omitted.as_ref().map(|rest| rest.page_token.clone()).unwrap_or_default(),
+        next_page_token: omitted.as_ref().map_or_default(|rest| rest.page_token.clone()),
         revisions: vec![v1::RevisionRecord { differences, omitted, ..summary }],
         oldest: oldest.0,
     })

@@ -133,7 +133,7 @@ impl Listed {
             added: count(Change::Added),
             changed: count(Change::Changed),
             removed: count(Change::Removed),
-            page_token: next.map(Offset::token).unwrap_or_default(),
+            page_token: next.map_or_default(Offset::token),
         });
         Self { differences, omitted }
     }

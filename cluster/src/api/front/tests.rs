@@ -1,6 +1,5 @@
 //! Tests of deadlines and budgets, on a paused clock and with routes that never answer.
 
-use std::convert::Infallible;
 use std::future::pending;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -35,7 +34,7 @@ fn request(role: ApiRole, method: &str, path: &str, body: Body) -> Request {
 
 /// Returns a body that stops after `start` and never ends.
 fn stalled(start: Bytes) -> Body {
-    Body::from_stream(stream::iter([Ok::<_, Infallible>(start)]).chain(stream::pending()))
+    Body::from_stream(stream::iter([Ok::<_, !>(start)]).chain(stream::pending()))
 }
 
 #[tokio::test(start_paused = true)]

@@ -33,10 +33,10 @@ pub(super) fn to_wire(key: &LinkKey, state: Readiness) -> v1::LinkReadiness {
     v1::LinkReadiness {
         name: resource_name(key),
         ready: fault.is_none(),
-        forwarder: forwarder.map(|host| host.to_string()).unwrap_or_default(),
+        forwarder: forwarder.map_or_default(|host| host.to_string()),
         vni: vni.map(Vni::get),
         reason: fault.as_ref().map_or("", |fault| fault.reason.word()).to_owned(),
-        message: fault.map(|fault| fault.message).unwrap_or_default(),
+        message: fault.map_or_default(|fault| fault.message),
         ..v1::LinkReadiness::default()
     }
 }

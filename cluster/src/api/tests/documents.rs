@@ -1,5 +1,6 @@
 //! Tests of site documents, commit-confirmed changes and the history.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -135,7 +136,7 @@ async fn unconfirmed_change_blocks_others_until_it_is_rolled_back() {
     let revert = Action::Revert { revision: Revision(tried.revision), expired: true };
     let (_, answer) = served.member.command(revert, Author::default(), None);
 
-    assert!(matches!(answer, Answer::Changed(_)), "{answer:?}");
+    assert_matches!(answer, Answer::Changed(_));
     assert_eq!(bridges(&served).await, ["bridges/web"]);
     let confirm = served.config.clone().confirm(v1::ConfirmRequest { revision: 0 }).await;
     assert_eq!(failure(confirm.unwrap_err()).reason, ErrorReason::NothingToConfirm);

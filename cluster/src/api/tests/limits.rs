@@ -93,7 +93,7 @@ async fn omitted_differences_are_counted_and_can_be_paged() {
         page_token = page.next_page_token;
     }
     let expected = Topology::default().diff(&bridges(1000));
-    assert!(all == expected.iter().map(Into::into).collect::<Vec<v1::Difference>>());
+    assert_eq!(all, expected.iter().map(Into::into).collect::<Vec<v1::Difference>>());
 }
 
 #[tokio::test]

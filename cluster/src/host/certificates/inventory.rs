@@ -37,7 +37,7 @@ impl Cluster {
         };
         v1::GetCredentialsResponse {
             certificates: in_use(&self.shared).into_iter().map(info).collect(),
-            ca: self.shared.trust().map(|trust| trust.client_bundle()).unwrap_or_default(),
+            ca: self.shared.trust().map_or_default(|trust| trust.client_bundle()),
             rotation: self.state().rotation_progress().map(Into::into),
             warnings: self.expiring().into_iter().map(|expiry| expiry.message).collect(),
         }

@@ -85,9 +85,9 @@ async fn connect(
 fn trusting(ca: &str) -> rustls::ConfigBuilder<ClientConfig, rustls::client::WantsClientCert> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(pki::certificates_from_pem(ca.as_bytes()).unwrap());
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let versions = ClientConfig::builder_with_provider(provider);
-    versions.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots)
+    #[expect(deprecated, reason = "ring is the only provider that is built")]
+    let builder = ClientConfig::builder();
+    builder.with_root_certificates(roots)
 }
 
 pub(super) fn with_certificate(issued: &v1::IssueCertificateResponse) -> ClientConfig {

@@ -1,5 +1,6 @@
 //! Tests of hosts' keys and certificates: ownership, renewal and invalidation.
 
+use std::assert_matches;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Barrier;
 
@@ -72,7 +73,7 @@ async fn member_certificate_is_accepted_only_if_its_key_is_in_the_member_list() 
     until("the number of the new member", || b.cluster().status().node.0 > 1).await;
     let tls = files(&b).path().to_owned();
     let good = gossip_as(&tls, identity, &a).await;
-    assert!(matches!(good, Some(peer_response::Message::Gossip(_))), "{good:?}");
+    assert_matches!(good, Some(peer_response::Message::Gossip(_)));
 
     // A certificate from the right CA and for the right member ID, but for a key that was never admitted.
     let ca = files(&a).load_ca(Root::Peer).unwrap().unwrap();

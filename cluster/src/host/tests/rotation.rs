@@ -99,7 +99,7 @@ async fn rotation_replaces_both_cas_while_writes_continue() {
         finish(b).await;
     };
     let writes = async {
-        for count in 0.. {
+        for count in 0..usize::MAX {
             add(all[count % all.len()].cluster(), &format!("b{count}")).await.unwrap();
             tokio::time::sleep(Duration::from_millis(20)).await;
         }

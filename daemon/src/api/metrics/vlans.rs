@@ -35,7 +35,7 @@ impl Sample {
         let vlans = |trunk: &PortView| -> Vec<Vlan> {
             let block = site.slots.find_trunk(&trunk.name);
             let vlan = |vid: VlanId| {
-                let counted = block.map(|block| shared.vid_counts(block, vid)).unwrap_or_default();
+                let counted = block.map_or_default(|block| shared.vid_counts(block, vid));
                 let is_forwarded = trunk.forwarding.contains(vid);
                 let is_shown = is_forwarded || counted != VidSnapshot::default();
                 is_shown.then(|| Vlan { vid: vid.get().to_string(), is_forwarded, counted })

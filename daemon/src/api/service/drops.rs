@@ -69,8 +69,7 @@ fn drop_line(
             .interfaces
             .all()
             .get(sample.interface)
-            .map(|interface| interface.name.to_string())
-            .unwrap_or_default(),
+            .map_or_default(|interface| interface.name.to_string()),
     });
     v1::Drop {
         reason: reason.name().to_owned(),

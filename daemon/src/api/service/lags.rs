@@ -81,13 +81,13 @@ fn status(site: &SiteView, lag: &Lag, group: Option<&GroupView>) -> v1::LagStatu
     let partner = group.and_then(|group| group.partner);
     v1::LagStatus {
         name: ObjectRef::new(Kind::Lag, &lag.name).to_string(),
-        trunk: trunk.map(|trunk| trunk.name.to_string()).unwrap_or_default(),
+        trunk: trunk.map_or_default(|trunk| trunk.name.to_string()),
         up: group.is_some_and(|group| group.distributing > 0),
         lacp: lag.lacp.mode.name().to_owned(),
         min_links: lag.lacp.min_links.get().into(),
         members: here.into_iter().map(member).collect(),
         other_members: elsewhere.iter().map(ToString::to_string).collect(),
-        partner_system_id: partner.map(|it| it.system.mac.to_string()).unwrap_or_default(),
+        partner_system_id: partner.map_or_default(|it| it.system.mac.to_string()),
     }
 }
 
@@ -112,7 +112,7 @@ fn member_status(group: &GroupView, member: &MemberView) -> v1::LagMemberStatus 
     v1::LagMemberStatus {
         interface: String::new(),
         state: state.into(),
-        reason: member.why_not.map(|why| why.to_string()).unwrap_or_default(),
+        reason: member.why_not.map_or_default(|why| why.to_string()),
         actor: speaks_lacp.then(|| lacp_port(member.actor)),
         partner: member.partner.filter(|_| speaks_lacp).map(lacp_port),
         lacpdus_sent: member.counters.sent,

@@ -147,7 +147,7 @@ impl Order {
     /// Returns the token of the page that follows the entry with this rank.
     fn token(&self, (domain, mac): Rank) -> String {
         let at = usize::try_from(domain).ok().and_then(|at| self.domains.get(at));
-        at.map(|(owner, vid)| format!("macs:{owner}/{vid}/{mac:012x}")).unwrap_or_default()
+        at.map_or_default(|(owner, vid)| format!("macs:{owner}/{vid}/{mac:012x}"))
     }
 
     /// Returns the sort key after which the page for `token` starts. The token's learning domain may no longer exist.

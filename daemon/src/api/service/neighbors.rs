@@ -19,7 +19,7 @@ pub(super) fn neighbors(shared: &Shared) -> v1::ListNeighborsResponse {
         let lldp = &entry.neighbor;
         v1::Neighbor {
             port: port.unwrap_or_default(),
-            interface: interface.map(|interface| interface.name.to_string()).unwrap_or_default(),
+            interface: interface.map_or_default(|interface| interface.name.to_string()),
             chassis_id: lldp.chassis.text.clone(),
             port_id: lldp.port.text.clone(),
             port_description: lldp.port_description.clone().unwrap_or_default(),

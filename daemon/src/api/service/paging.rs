@@ -34,7 +34,7 @@ impl Page {
         let len = len.min(count_fitting(entries).max(1));
         let is_last = entries.len() <= len;
         entries.truncate(len);
-        entries.last().filter(|_| !is_last).map(name).unwrap_or_default().to_owned()
+        entries.last().filter(|_| !is_last).map_or_default(name).to_owned()
     }
 }
 

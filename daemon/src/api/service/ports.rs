@@ -123,7 +123,7 @@ fn port(
         forwarding_vids: resource::ranges(&view.forwarding),
         rates: Some(rates),
         clear_time: clear_time(shared, slot),
-        description: metadata.map(|it| it.description.clone()).unwrap_or_default(),
+        description: metadata.map_or_default(|it| it.description.clone()),
     }
 }
 
@@ -134,7 +134,7 @@ pub(super) fn interface(
     all: bool,
 ) -> v1::Interface {
     let baseline = *interface.baseline.lock();
-    let (now, before) = (interface.statistics(), baseline.map(|it| it.counts).unwrap_or_default());
+    let (now, before) = (interface.statistics(), baseline.map_or_default(|it| it.counts));
     let is_bound = |port: &&PortView| {
         port.members.contains(&interface.name)
             || port.members.is_empty() && port.interface == interface.name
@@ -154,7 +154,7 @@ pub(super) fn interface(
         driver: interface.driver.clone(),
         ports: bound.chain(links).collect(),
         present: interface.is_present(),
-        absent_reason: interface.presence().absence().map(|one| one.why).unwrap_or_default(),
+        absent_reason: interface.presence().absence().map_or_default(|one| one.why),
         link_up: interface.is_up(),
         link_speed_mbps: interface.nic().and_then(|nic| nic.speed_mbps).unwrap_or_default(),
         mtu: interface.current_mtu().into(),

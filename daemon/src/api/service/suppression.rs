@@ -134,7 +134,7 @@ fn message(bridge: &Name, entry: &Entry) -> v1::SuppressionEntry {
         seeded: entry.is_seeded,
         router: entry.is_router,
         idle: entry.idle.map(duration),
-        other_mac: entry.rival.map(|mac| mac.to_string()).unwrap_or_default(),
+        other_mac: entry.rival.map_or_default(|mac| mac.to_string()),
     }
 }
 

@@ -86,7 +86,7 @@ impl Sources<'_> {
     }
 
     fn link_name(&self, link: UnderlayId) -> String {
-        peers::link_name(self.site, link).map(|name| name.to_string()).unwrap_or_default()
+        peers::link_name(self.site, link).map_or_default(|name| name.to_string())
     }
 
     fn next_hop(&self, peer: &Name, path: &PathTable) -> v1::NextHop {
@@ -103,7 +103,7 @@ impl Sources<'_> {
         v1::NextHop {
             address: path.next_hop.to_string(),
             link: self.link_name(path.link),
-            mac: mac.map(|mac| mac.to_string()).unwrap_or_default(),
+            mac: mac.map_or_default(|mac| mac.to_string()),
             state: state.into(),
             duration: seen.map(|seen| age(seen.since)),
             in_use: mac.is_some() && seen.is_some_and(|seen| seen.is_used),
@@ -164,7 +164,7 @@ impl Sources<'_> {
             name: object.to_string(),
             port: port.to_string(),
             role: role.into(),
-            zone: zone.map(ToString::to_string).unwrap_or_default(),
+            zone: zone.map_or_default(ToString::to_string),
             kind: kind.into(),
             local: peer.local.to_string(),
             remote: peer.remote.to_string(),
@@ -199,7 +199,7 @@ impl Sources<'_> {
         };
         v1::UnderlayNeighbor {
             address: neighbor.ip.to_string(),
-            mac: neighbor.mac.map(|mac| mac.to_string()).unwrap_or_default(),
+            mac: neighbor.mac.map_or_default(|mac| mac.to_string()),
             state: state.into(),
             duration: Some(duration(self.now.saturating_sub(neighbor.since))),
             silent: neighbor.is_silent,

@@ -1,6 +1,5 @@
 //! Runs a control plane's adapter on its own thread, and restarts it when it fails.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -16,11 +15,7 @@ use crate::state::Shared;
 const RESTART_DELAY: Duration = Duration::from_secs(1);
 
 /// Runs one session of the adapter for the control plane `source`. Returns only on failure.
-async fn run(
-    source: ControlPlane,
-    session: Session,
-    shared: &Shared,
-) -> Result<Infallible, String> {
+async fn run(source: ControlPlane, session: Session, shared: &Shared) -> Result<!, String> {
     match source {
         ControlPlane::Evpn => fabric_evpn::run(session, shared.host.frr_run_dir.clone())
             .await
@@ -28,7 +23,7 @@ async fn run(
         // The control planes `none` and `api` have no adapter.
         ControlPlane::None | ControlPlane::Api => std::future::pending().await,
         ControlPlane::Ovsdb => {
-            Ok(fabric_ovsdb::run(session, shared.host.ovsdb.iter().map(remote).collect()).await)
+            fabric_ovsdb::run(session, shared.host.ovsdb.iter().map(remote).collect()).await
         }
     }
 }

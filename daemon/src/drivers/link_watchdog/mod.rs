@@ -94,7 +94,7 @@ impl Trunks {
         let (mut nics, mut connected) = (kernel.clone(), BTreeSet::new());
         let transit = transit::members(Host { topology: &site.topology, view: &site.view });
         for trunk in site.topology.trunks.values().filter(|trunk| trunk.admin.is_up()) {
-            let hosts = site.topology.lag_of_trunk(trunk).map(Lag::hosts).unwrap_or_default();
+            let hosts = site.topology.lag_of_trunk(trunk).map_or_default(Lag::hosts);
             let is_replaceable = hosts.iter().any(|host| {
                 leases.with_gateway(|gateway| gateway.hears(host, &trunk.gateway_bridge))
             });

@@ -67,7 +67,7 @@ impl Pings {
                 }
             };
             let paths = paths.into_iter().map(|(path, is_used)| Path {
-                link: name(path.link.index()).map(Name::to_string).unwrap_or_default(),
+                link: name(path.link.index()).map_or_default(Name::to_string),
                 next_hop: path.next_hop,
                 is_used,
             });

@@ -93,7 +93,7 @@ impl Thread {
             Step::ToFabric(table, _) => {
                 let interface = self.lags.egress(*table.interfaces.first()?)?;
                 let slot = self.facts.switchovers.iter().find(|(one, _)| one.port == table.port);
-                ReplayTarget::Trunk(interface, slot.map(|(_, slot)| *slot).unwrap_or_default())
+                ReplayTarget::Trunk(interface, slot.map_or_default(|(_, slot)| *slot))
             }
             Step::ToBridge(table, _) => {
                 let from = BridgePortRef::new(table.fid, table.bridge_port);

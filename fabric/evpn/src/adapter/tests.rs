@@ -1,5 +1,6 @@
 //! Tests of event orderings that the lab cannot force. The lab tests the rest against the real kernel and FRR.
 
+use std::assert_matches;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
@@ -229,10 +230,10 @@ fn frr_restart_removes_only_peers_that_do_not_return() {
     rig.delete([peer(8), peer(9)]);
     rig.healthy_for(STEP);
     assert_eq!(rig.probe(Err("gone".into())), [Update::Health(Health::Down("gone".into()))]);
-    assert!(matches!(
+    assert_matches!(
         rig.healthy_for(QUIET + STALE_TIME)[..],
         [Update::Health(Health::Down(_)), Update::Health(Health::Up)]
-    ));
+    );
     rig.add([peer(8)]);
     assert_eq!(rig.healthy_for(2 * STEP), [Update::PeerGone(vni(), ip(9))]);
 }
@@ -245,10 +246,7 @@ fn bgp_session_counts_only_if_it_advertises_this_host_to_the_fabric() {
         Neighbor { is_established: false, ..leaf() },
     ] {
         assert_eq!(Rig::up().probe(Ok(vec![useless, leaf()])), []);
-        assert!(matches!(
-            Rig::up().probe(Ok(vec![useless]))[..],
-            [Update::Health(Health::Down(_))]
-        ));
+        assert_matches!(Rig::up().probe(Ok(vec![useless]))[..], [Update::Health(Health::Down(_))]);
     }
 }
 
@@ -368,7 +366,7 @@ fn segment_that_stays_unread_is_named() {
         assert_eq!(format!("{:?}", rig.updates()).contains("00:07"), reading == READINGS);
     }
     rig.adapter.set_placement(Placement::default());
-    assert!(matches!(rig.updates()[..], [Update::Problem { message: None, .. }]));
+    assert_matches!(rig.updates()[..], [Update::Problem { message: None, .. }]);
 }
 
 #[test]
@@ -390,10 +388,10 @@ fn unrelated_device_with_a_mirror_name_is_reported_and_not_modified() {
     let create = Request::Create(Device(vni(), Role::Bridge), ENDPOINT);
     assert_eq!(rig.event(Event::Site(site())), [create]);
     rig.adapter.refused(rig.now, create, Errno::EEXIST);
-    assert!(matches!(
+    assert_matches!(
         rig.add(links().into_iter().skip(1))[..],
         [Update::Problem { message: Some(_), .. }]
-    ));
+    );
     assert_eq!(rig.requests(), []);
     rig.now += RETRY;
     assert_eq!(rig.requests(), [create]);
@@ -482,11 +480,11 @@ fn anycast_address_that_stays_unadvertised_is_a_problem() {
     assert_eq!(miss(&mut rig, MISSES), [], "no tap has the address");
     rig.add([Object::Anycast(TAP, address)]);
     assert_eq!(miss(&mut rig, MISSES - 1), []);
-    assert!(matches!(miss(&mut rig, 1)[..], [Update::Problem { message: Some(_), .. }]));
+    assert_matches!(miss(&mut rig, 1)[..], [Update::Problem { message: Some(_), .. }]);
 
     rig.adapter.record_unadvertised(None);
 
-    assert!(matches!(rig.updates()[..], [Update::Problem { message: None, .. }]));
+    assert_matches!(rig.updates()[..], [Update::Problem { message: None, .. }]);
 }
 
 #[test]

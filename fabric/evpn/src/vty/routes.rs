@@ -1,6 +1,5 @@
 //! Reads from zebra the routes that it keeps out of the kernel, because it prefers another with the same prefix.
 
-use std::convert::Infallible;
 use std::path::Path;
 
 use ipnet::IpNet;
@@ -20,7 +19,7 @@ pub(crate) async fn watch(
     run_dir: &Path,
     wanted: Receiver<Vec<IpNet>>,
     answers: Sender<Alternatives>,
-) -> Infallible {
+) -> ! {
     let (mut zebra, mut sent) = (None, Alternatives::new());
     loop {
         let (began, prefixes) = (Instant::now(), wanted.borrow().clone());

@@ -2,7 +2,6 @@
 //! not count against FRR's health.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
@@ -20,7 +19,7 @@ const INTERVAL: Duration = Duration::from_millis(500);
 const PAUSE_FACTOR: u32 = 9;
 
 /// Sends a placement at every interval while FRR runs.
-pub(crate) async fn watch(run_dir: &Path, placements: Sender<Placement>) -> Infallible {
+pub(crate) async fn watch(run_dir: &Path, placements: Sender<Placement>) -> ! {
     loop {
         let began = Instant::now();
         // The probes report an FRR that does not answer.

@@ -130,7 +130,7 @@ impl Reassembly {
         if whole.is_some() {
             *entry = None;
         }
-        let payload = self.payloads.chunks_exact_mut(MAX_PAYLOAD_LEN).nth(slot);
+        let payload = self.payloads.as_chunks_mut::<MAX_PAYLOAD_LEN>().0.get_mut(slot);
         let room = payload.and_then(|payload| payload.get_mut(part.start..part.end));
         room.ok_or(REFUSED)?.copy_from_slice(packet.payload);
         Ok(whole)
@@ -145,7 +145,7 @@ impl Reassembly {
         slot: usize,
         whole: Reassembled,
     ) -> Option<()> {
-        let payload = self.payloads.chunks_exact(MAX_PAYLOAD_LEN).nth(slot)?.get(..whole.len)?;
+        let payload = self.payloads.as_chunks::<MAX_PAYLOAD_LEN>().0.get(slot)?.get(..whole.len)?;
         let end = header.end + whole.len;
         frame.pad_to(end).then_some(())?;
         frame.truncate(end);

@@ -27,7 +27,7 @@ pub(in crate::pipeline) fn load_age_clocks(
     counters: Option<&CounterWriter>,
 ) {
     let Some(class) = class else {
-        let vids = counters.map(CounterWriter::vids).unwrap_or_default();
+        let vids = counters.map_or_default(CounterWriter::vids);
         return load_each_clock(&image.ages, scratch, count, vids);
     };
     if let Some(counters) = counters.filter(|_| class.vid_counter != 0) {

@@ -127,8 +127,8 @@ fn rewrite_any<F: Frame>(frame: &mut F, pop: usize, tci: u16, new: Push) -> bool
         bytes.copy_within(from..from + ADDRESSES_LEN, start);
         let tags = &mut bytes[start + ADDRESSES_LEN..][..push];
         let pair = [new.outer(tci), new.inner(tci)];
-        for (slot, tag) in tags.chunks_exact_mut(TAG_LEN).zip(pair) {
-            slot.copy_from_slice(&tag);
+        for (slot, tag) in tags.as_chunks_mut::<TAG_LEN>().0.iter_mut().zip(pair) {
+            *slot = tag;
         }
     }
     if start > 0 {

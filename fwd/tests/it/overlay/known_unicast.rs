@@ -46,7 +46,7 @@ pub(super) struct World {
 impl World {
     /// Builds the fixture, applying `edits` to the site's text.
     pub(super) fn new(underlay_vid: Option<u16>, edits: &[(&str, &str)], isa: Isa) -> Self {
-        let vlan = underlay_vid.map(|vid| format!("vlan: {vid}")).unwrap_or_default();
+        let vlan = underlay_vid.map_or_default(|vid| format!("vlan: {vid}"));
         let site = format!(
             "
 hosts:

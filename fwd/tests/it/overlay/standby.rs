@@ -1,5 +1,6 @@
 //! With its standby entries applied, an image forwards as the oracle does after the fail-over, and traces agree.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -229,7 +230,7 @@ fn case_63_replaced_df_sends_its_vms_frames_to_the_backup_once() {
         };
         let tunnels = |sent: Vec<InterfaceId>| sent.iter().filter(|to| **to == UP).count();
         let (known, peers) = (sent_to(&mut pair, SERVER), tunnels(sent_to(&mut pair, BROADCAST)));
-        assert!(matches!(known[..], [trunk] if trunk.0 < A2.0), "{}", mode.0);
+        assert_matches!(known[..], [trunk] if trunk.0 < A2.0, "{}", mode.0);
 
         apply(&mut pair.bench, &moved_to(H3));
 

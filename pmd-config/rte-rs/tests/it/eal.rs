@@ -1,5 +1,7 @@
 //! Tests of starting DPDK and of its error reports.
 
+use std::assert_matches;
+
 use crate::support::{World, enter_new_netns};
 use rte_rs::{
     Device, DeviceConfig, DeviceError, DeviceSpec, Eal, EalError, EalOptions, LcoreThread,
@@ -134,7 +136,7 @@ fn missing_interface_error_has_name_and_remedy() {
     let error = Device::plug(&world.eal, &spec).unwrap_err();
 
     let text = error.to_string();
-    assert!(matches!(error, DeviceError::Interface(_)), "{text}");
+    assert_matches!(error, DeviceError::Interface(_), "{text}");
     assert!(text.contains("absent0") && text.contains("`ip link`"), "{text}");
 }
 

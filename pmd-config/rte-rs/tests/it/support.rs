@@ -208,8 +208,12 @@ pub(crate) fn ip_fragment(offset: u16, more: bool) -> Vec<u8> {
         vec![0x45, 0, 0x05, 0xdc, 0x12, 0x34, 0, 0, 64, 17, 0, 0, 10, 0, 0, 1, 10, 0, 0, 2];
     let field = (offset / 8) | if more { 0x2000 } else { 0 };
     ip[6..8].copy_from_slice(&field.to_be_bytes());
-    let sum: u32 =
-        ip.chunks_exact(2).map(|pair| u32::from(u16::from_be_bytes([pair[0], pair[1]]))).sum();
+    let sum: u32 = ip
+        .as_chunks::<2>()
+        .0
+        .iter()
+        .map(|pair| u32::from(u16::from_be_bytes([pair[0], pair[1]])))
+        .sum();
     let folded = u16::try_from((sum & 0xffff) + (sum >> 16)).unwrap();
     ip[10..12].copy_from_slice(&(!folded).to_be_bytes());
     let mut frame = frame(1514, &[]);

@@ -272,7 +272,8 @@ fn transport_sum(frame: &[u8]) -> u32 {
     let segment = &frame[34..];
     let length = u16::try_from(segment.len()).unwrap().to_be_bytes();
     let bytes = [&frame[26..34], &[0, frame[23]], &length, segment, &[0]].concat();
-    let words = bytes.chunks_exact(2).map(|word| u32::from(word[0]) << 8 | u32::from(word[1]));
+    let words =
+        bytes.as_chunks::<2>().0.iter().map(|word| u32::from(word[0]) << 8 | u32::from(word[1]));
     words.sum::<u32>() % 0xffff
 }
 

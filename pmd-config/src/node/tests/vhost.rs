@@ -1,5 +1,6 @@
 //! The keys and the limit of vhost-user interfaces.
 
+use std::assert_matches;
 use std::fmt::Write as _;
 
 use super::{Kind, SocketAccess, errors, good, kind, refused};
@@ -30,7 +31,7 @@ fn socket_owner_and_group_accept_names_or_numbers() {
 #[test]
 fn tso_is_off_by_default() {
     for (keys, expected) in [("", false), ("tso = true", true), ("tso = 'true'", true)] {
-        assert!(matches!(kind(&server(keys)), Kind::VhostUser { tso, .. } if tso == expected));
+        assert_matches!(kind(&server(keys)), Kind::VhostUser { tso, .. } if tso == expected);
     }
     refused(
         &format!("[interfaces.a]\n{}", server("tso = 'v4'")),

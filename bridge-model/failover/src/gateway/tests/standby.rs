@@ -1,5 +1,7 @@
 //! Tests of fail-over by standby entries.
 
+use std::assert_matches;
+
 use super::*;
 
 #[test]
@@ -49,7 +51,7 @@ fn vlan_that_claims_withhold_is_neither_announced_nor_recorded_until_it_opens() 
     bench.compile();
     bench.publish();
     assert_eq!(bench.announced(), only(20));
-    assert!(matches!(bench.gateway.actions[..], [Action::TookOver(_)]));
+    assert_matches!(bench.gateway.actions[..], [Action::TookOver(_)]);
 }
 
 #[test]

@@ -148,8 +148,8 @@ fn r8_two_idle_racks_are_both_doubted_and_neither_is_withdrawn() {
         bench.uplink(fault, pruned);
         bench.run(8 * SECOND);
         assert_eq!(bench.ever_withdrawn(), [].into());
-        for at in 0..4 {
-            assert!(bench.probers[at].continuity()[&trunk(at)].doubtful.contains(vid(1)));
+        for (at, prober) in bench.probers[..4].iter().enumerate() {
+            assert!(prober.continuity()[&trunk(at)].doubtful.contains(vid(1)));
         }
     }
 }

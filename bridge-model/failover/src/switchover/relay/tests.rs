@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use bridge_model::types::{BridgePortId, Fid, PortId, SegmentId, Tpid, VlanId};
 
 use super::*;
@@ -240,8 +242,8 @@ fn old_df_reports_digests_for_a_limited_time_after_switchover() {
 fn known_unicast_is_relayed_at_once_by_the_receiving_host() {
     let (up, down) = (frame(SERVER, MACHINE, 1), frame(MACHINE, SERVER, 2));
     let mut old_df = Host::new(SwitchoverRole::OldDf);
-    assert!(matches!(old_df.sees(DISTANT, SEGMENT, &up)[..], [Step::ToFabric(..)]));
-    assert!(matches!(old_df.on_trunk(&down)[..], [Step::ToBridge(..)]));
+    assert_matches!(old_df.sees(DISTANT, SEGMENT, &up)[..], [Step::ToFabric(..)]);
+    assert_matches!(old_df.on_trunk(&down)[..], [Step::ToBridge(..)]);
     assert_eq!(old_df.on_trunk(&frame(BROADCAST, SERVER, 3)), [], "the other host has it, too");
 
     let mut new_df = Host::new(SwitchoverRole::PendingDf);
@@ -250,11 +252,8 @@ fn known_unicast_is_relayed_at_once_by_the_receiving_host() {
         [],
         "the switch does not know the machine: both hosts have it"
     );
-    assert!(matches!(new_df.sees(DISTANT, SEGMENT, &up)[..], [Step::ToFabric(..)]));
-    assert!(
-        matches!(new_df.on_trunk(&down)[..], [Step::ToBridge(..)]),
-        "now it sends it here alone"
-    );
+    assert_matches!(new_df.sees(DISTANT, SEGMENT, &up)[..], [Step::ToFabric(..)]);
+    assert_matches!(new_df.on_trunk(&down)[..], [Step::ToBridge(..)], "now it sends it here alone");
 }
 
 #[test]
@@ -263,7 +262,7 @@ fn unicast_to_a_mac_unknown_on_some_hosts_is_relayed_once() {
     let [sent, flooded, other] = [1, 2, 3].map(|number| frame(SERVER, MACHINE, number));
     let unknown = FrameOutcome::Flooded(Copies::OnlyHere);
     for host in [&mut new_df, &mut old_df] {
-        assert!(matches!(host.sees(unknown, VM, &sent)[..], [Step::ToFabric(..)]));
+        assert_matches!(host.sees(unknown, VM, &sent)[..], [Step::ToFabric(..)]);
         assert_eq!(host.sees(unknown, SEGMENT, &sent), [], "it is from there");
     }
     // The sending host no longer has the destination MAC in its table, but the old forwarder still has.

@@ -148,8 +148,8 @@ fn case_29_mlag_hosts_cabled_to_each_other_detect_their_own_system_id() {
     let mut world = World::new([part(0, 1), part(1, 1)]);
     world.connect((0, 0), (1, 0));
     world.run(10 * S);
-    for host in 0..2 {
-        assert_eq!(world.nodes[host].why_not(0), Some(WhyNot::OwnSystem));
+    for node in &world.nodes[..2] {
+        assert_eq!(node.why_not(0), Some(WhyNot::OwnSystem));
     }
 }
 

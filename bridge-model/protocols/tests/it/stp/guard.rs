@@ -1,5 +1,6 @@
 //! Tests of BPDU guard, root guard and PVID inconsistencies (redundancy rule 4).
 
+use std::assert_matches;
 use std::time::Duration;
 
 use bridge_model::catalog::reason::{DropReason, PuntReason};
@@ -169,7 +170,7 @@ fn blocked_port_drops_ingress_and_gets_no_floods_while_others_forward() {
     let drop = Class::Drop(DropReason::GuardShut);
     let [t1, t2, t3, p1, p2] = &tables.interfaces[..] else { panic!() };
     assert_eq!(p1.untagged, drop);
-    assert!(matches!(p2.untagged, Class::Forward { .. }));
+    assert_matches!(p2.untagged, Class::Forward { .. });
     let class = |table: &bridge_model::compile::InterfaceTable, vid: u16| {
         let TaggedClasses::Trunk { classes, .. } = &table.tagged else { panic!() };
         classes.get(VlanId::new(vid).unwrap()).clone()

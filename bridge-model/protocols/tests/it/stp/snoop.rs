@@ -1,5 +1,7 @@
 //! BPDUs of every flavour, and the flushes that their topology changes cause.
 
+use std::assert_matches;
+
 use bridge_model::topology::Topology;
 use bridge_model::types::{Name, VlanId};
 use proptest::prelude::*;
@@ -108,10 +110,10 @@ fn frames_that_resemble_bpdus_are_rejected_with_distinct_errors() {
     assert_eq!(bpdu(&ether_type), Err(BpduError::Llc));
     let mut other_kind = hex(RST);
     other_kind[20] = 0x7f;
-    assert!(matches!(bpdu(&other_kind), Err(BpduError::Unknown { kind: 0x7f, .. })));
+    assert_matches!(bpdu(&other_kind), Err(BpduError::Unknown { kind: 0x7f, .. }));
     let mut short = hex(RST);
     short[13] = 20;
-    assert!(matches!(bpdu(&short), Err(BpduError::Truncated { len: 17 })));
+    assert_matches!(bpdu(&short), Err(BpduError::Truncated { len: 17 }));
     assert_eq!(bpdu(&hex(LACP)), Err(BpduError::Destination));
 }
 

@@ -378,8 +378,7 @@ fn fid_table(
         standby,
         rate_limits,
         mlag_ports: bridge
-            .map(|bridge| mlag_ports::of(local, numbering, domain, bridge))
-            .unwrap_or_default(),
+            .map_or_default(|bridge| mlag_ports::of(local, numbering, domain, bridge)),
         source_guards,
         has_isolation: bridge.is_some_and(|bridge| local.index.has_isolated_ports(&bridge.name)),
     }

@@ -37,7 +37,7 @@ fn check(site_of: impl Fn(usize) -> Topology, max: usize, message: &str) {
     assert_eq!(excesses(&over), [format!("hosts/b: it cannot run {message}")]);
     let lint = Lint::of(&full);
     assert_eq!(lint.follow(&over).warnings.about(&ObjectRef::new(Kind::Host, "b")).len(), 1);
-    assert!(lint.follow(&over).follow(&full) == lint);
+    assert_eq!(lint.follow(&over).follow(&full), lint);
     assert!(!compiles_on_b(&over, &mut Numbering::default()));
 }
 
@@ -151,7 +151,7 @@ fn lag_counts_towards_limit_only_while_trunk_is_up() {
     assert_eq!(excesses(&over), ["hosts/b: it cannot run 257 LAGs: a host carries at most 256"]);
     let lint = Lint::of(&full);
     assert_eq!(lint.follow(&over).worsened(&lint).len(), 1);
-    assert!(lint.follow(&over).follow(&full) == lint);
+    assert_eq!(lint.follow(&over).follow(&full), lint);
 }
 
 #[test]
@@ -225,7 +225,7 @@ fn bridge_ports_of_all_bridges_are_counted_before_any_is_compiled() {
                     bridges together: a host carries at most 1048576";
     assert_eq!(excesses(&over), [expected]);
     let lint = Lint::of(&full);
-    assert!(lint.follow(&over).follow(&full) == lint);
+    assert_eq!(lint.follow(&over).follow(&full), lint);
     // Only an image would find this excess, if the compiler did not count.
     assert!(!compiles_on_b(&over, &mut Numbering::default()));
 }

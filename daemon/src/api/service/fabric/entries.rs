@@ -39,7 +39,7 @@ fn take_page<T: Message>(
 ) -> (Vec<T>, String) {
     let mut entries: Vec<T> = entries.take(len + 1).collect();
     let rest = entries.split_off(len.min(count_fitting(&entries)));
-    (entries, rest.first().map(key).unwrap_or_default())
+    (entries, rest.first().map_or_default(key))
 }
 
 pub(super) fn page(
@@ -69,7 +69,7 @@ pub(super) fn page(
             let mut macs = macs.map(|(key, remote, active)| v1::FabricMac {
                 vteps: texts(&remote.vteps),
                 addresses: texts(&remote.ips),
-                active_vtep: active.map(|vtep| vtep.to_string()).unwrap_or_default(),
+                active_vtep: active.map_or_default(|vtep| vtep.to_string()),
                 ..messages::mac(key)
             });
             (page.macs, page.next_page_token) = mac_page(&mut macs);

@@ -334,8 +334,8 @@ fn not_static(context: &TraceContext<'_>, loss: &Loss) -> Option<Cause> {
     let (mac, origin) = (context.header()?.source, context.origin()?);
     let (bridge, port) = (&origin.owner, &context.view(loss.port)?.name);
     let flag = if context.trunk(loss.port).is_some() { "vid" } else { "payload-vid" };
-    let vid = origin.vid.map(|vid| format!(" --{flag} {vid}")).unwrap_or_default();
-    let inner = origin.inner_vid.map(|vid| format!(" --inner-vid {vid}")).unwrap_or_default();
+    let vid = origin.vid.map_or_default(|vid| format!(" --{flag} {vid}"));
+    let inner = origin.inner_vid.map_or_default(|vid| format!(" --inner-vid {vid}"));
     Some(Cause {
         why: format!(
             "{} or bridge {bridge} has `staticMacsOnly`, and the source {mac} has no static entry.",

@@ -25,12 +25,12 @@ pub(super) struct TraceContext<'c> {
 
 /// Returns the name of an underlay link, such as `%up0` or `%up0:40`.
 pub(super) fn link_name(site: &SiteView, link: &UnderlayLinkTable) -> String {
-    site.tables.link_name(link).map(ToString::to_string).unwrap_or_default()
+    site.tables.link_name(link).map_or_default(ToString::to_string)
 }
 
 /// Formats up to `count` tags of a frame: `VLAN 100`, `VLAN 100.20` or `untagged`.
 pub(super) fn tags(frame: &[u8], count: usize) -> String {
-    let tags = Header::parse(frame).map(|header| [header.outer, header.inner]).unwrap_or_default();
+    let tags = Header::parse(frame).map_or_default(|header| [header.outer, header.inner]);
     let vids = tags.into_iter().flatten().take(count).map(|tag| tag.vid_raw().to_string());
     let vids: Vec<String> = vids.collect();
     if vids.is_empty() { "untagged".to_owned() } else { format!("VLAN {}", vids.join(".")) }
@@ -100,12 +100,12 @@ impl<'c> TraceContext<'c> {
     }
 
     pub(super) fn interface(&self, id: InterfaceId) -> String {
-        self.site.view.interface(id).map(|it| it.name.to_string()).unwrap_or_default()
+        self.site.view.interface(id).map_or_default(|it| it.name.to_string())
     }
 
     pub(super) fn link(&self, id: UnderlayId) -> String {
         let link = self.site.tables.underlay.links.get(id.index());
-        link.map(|link| link_name(self.site, link)).unwrap_or_default()
+        link.map_or_default(|link| link_name(self.site, link))
     }
 
     /// The peer or the flood group at the far end of a tunnel.

@@ -118,7 +118,7 @@ fn stage(context: &TraceContext<'_>, step: &Step) -> v1::TraceStep {
     match step {
         Step::Reserved(action) => line("reserved", reserved(context, *action)),
         Step::Underlay { link } => {
-            let outer = context.outer().map(|outer| format!(": {outer}")).unwrap_or_default();
+            let outer = context.outer().map_or_default(|outer| format!(": {outer}"));
             line("underlay", format!("link {}{outer}", context.link(*link)))
         }
         Step::FromKernel { link } => {
@@ -331,7 +331,7 @@ fn far_end(peer: &PeerTable) -> (CopyKind, String) {
 fn format_copy(context: &TraceContext<'_>, copy: &Copy) -> v1::TraceCopy {
     let (kind, peer) = context.peer(copy.route).map_or((CopyKind::Port, String::new()), far_end);
     let port = context.port(copy.port);
-    let interface = copy.interface.map(|id| context.interface(id)).unwrap_or_default();
+    let interface = copy.interface.map_or_default(|id| context.interface(id));
     let frames = copy.frames.as_deref().unwrap_or_default();
     let mut path =
         if kind == CopyKind::FloodGroup { format!("group {peer}") } else { port.clone() };
@@ -370,7 +370,7 @@ fn format_copy(context: &TraceContext<'_>, copy: &Copy) -> v1::TraceCopy {
         rewrite: rewrite(context, copy.route, frames),
         path,
         frames: Vec::new(),
-        drop_reason: copy.frames.as_ref().err().map(ToString::to_string).unwrap_or_default(),
+        drop_reason: copy.frames.as_ref().err().map_or_default(ToString::to_string),
     }
 }
 

@@ -129,6 +129,8 @@ fn stays_up(core: &Core) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::nic::Driver;
     use crate::testing::start_eal;
@@ -207,6 +209,6 @@ mod tests {
 
         assert_eq!([core.link(), core.link()], [LinkState::Down, LinkState::Removed]);
         let error = nic.take_link_down(&core).unwrap_err();
-        assert!(matches!(error, DeviceError::LinkNeedsAutoneg { .. }), "{error}");
+        assert_matches!(error, DeviceError::LinkNeedsAutoneg { .. }, "{error}");
     }
 }

@@ -1,5 +1,7 @@
 //! Tests of NIC setup. `net_null` stands in for a NIC: it has RSS and a link, and refuses everything else.
 
+use std::assert_matches;
+
 use crate::device::Ethdev;
 use crate::device::open::Core;
 use crate::nic::{ControlTraffic, Driver, Fec, FlowControl, NicSettings};
@@ -35,7 +37,7 @@ fn unsupported_speed_error_names_the_key() {
     let settings = NicSettings { speed: Some(25_000), ..NicSettings::default() };
     let mut device = Device::plug(&eal, &spec(settings)).unwrap();
     let error = device.start(&DeviceConfig::bridge(1500), &pool).unwrap_err();
-    assert!(matches!(error, DeviceError::Setting { key: "speed", .. }), "{error}");
+    assert_matches!(error, DeviceError::Setting { key: "speed", .. }, "{error}");
 }
 
 #[test]
@@ -193,5 +195,5 @@ fn rx_checksum_offload_marks_only_valid_udp_frames_when_enabled() {
     let mut core = Core::plug(&eal, &tap_as_nic(Some(true))).unwrap();
     core.override_driver(Driver::named("net_virtio"));
     let error = core.start(&DeviceConfig::bridge(1500), &pool).unwrap_err();
-    assert!(matches!(error, DeviceError::Offload { key: "rx_checksum", .. }), "{error}");
+    assert_matches!(error, DeviceError::Offload { key: "rx_checksum", .. }, "{error}");
 }
