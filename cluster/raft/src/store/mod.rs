@@ -24,7 +24,7 @@ mod unflushed;
 mod writer;
 
 use std::fmt;
-use std::fs::OpenOptions;
+use std::fs::{OpenOptions, TryLockError};
 use std::ops::{Bound, RangeBounds};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -155,7 +155,14 @@ impl Store {
         if is_new {
             sync_folder(path).map_err(|why| faults.of_io("make it", &why))?;
         }
-        Self::open_on(FileBackend::new(file), path, execution)
+        let same_file = file.try_clone().map_err(|why| faults.of_io("open it", &why))?;
+        let store = Self::open_on(FileBackend::new(file), path, execution)?;
+        // redb locks byte ranges, which `--reset-cluster` does not see. This lock lasts until redb closes the file.
+        match same_file.try_lock() {
+            Ok(()) => Ok(store),
+            Err(TryLockError::WouldBlock) => Err(StoreError::Locked { path: path.to_owned() }),
+            Err(TryLockError::Error(why)) => Err(faults.of_io("lock it", &why)),
+        }
     }
 
     /// Opens the store on any backend. `path` is used only in messages.
