@@ -5,7 +5,7 @@
 //! `sluice --endpoints unix:PATH cluster join TOKEN` adds it to a cluster.
 
 use std::collections::BTreeSet;
-use std::fs::{DirBuilder, File};
+use std::fs::{DirBuilder, File, TryLockError};
 use std::io::{self, Write as _};
 use std::net::SocketAddr;
 use std::ops::ControlFlow;
@@ -101,12 +101,12 @@ fn reset_cluster(state: &Path) -> Result<(), ResetError> {
     Ok(())
 }
 
-/// Waits for a reset that is under way, and keeps out any other until the result is dropped.
-fn lock_state(state: &Path) -> io::Result<File> {
-    DirBuilder::new().recursive(true).mode(0o700).create(state)?;
+/// Keeps other members and resets out of the state folder until the result is dropped.
+fn lock_state(state: &Path) -> Result<File, TryLockError> {
+    DirBuilder::new().recursive(true).mode(0o700).create(state).map_err(TryLockError::Error)?;
     let path = state.join(LOCK);
-    let file = File::open(&path).or_else(|_| File::create(&path))?;
-    file.lock_shared()?;
+    let file = File::open(&path).or_else(|_| File::create(&path)).map_err(TryLockError::Error)?;
+    file.try_lock()?;
     Ok(file)
 }
 
@@ -129,10 +129,19 @@ fn run(name: Name, arguments: Arguments) -> Result<(), String> {
             "--metrics-listen {address}: give the metrics a port of their own, such as 7480"
         ));
     }
-    // A witness also starts on a full or read-only disk, and reports it.
-    let _lock = lock_state(&arguments.state).inspect_err(|error| {
-        tracing::warn!(%error, state = %arguments.state.display(), "cannot lock the state folder");
-    });
+    let (state, lock) = (arguments.state.display(), lock_state(&arguments.state));
+    match &lock {
+        Ok(_) => {}
+        Err(TryLockError::WouldBlock) => {
+            return Err(format!(
+                "--state {state}: a running member holds this folder: stop it, or give the witness a folder of its own"
+            ));
+        }
+        // A witness also starts on a full or read-only disk, and reports it.
+        Err(TryLockError::Error(error)) => {
+            tracing::warn!(%error, %state, "cannot lock the state folder");
+        }
+    }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| format!("cannot start: {error}"))?;
     runtime.block_on(serve(name, arguments))

@@ -1,4 +1,4 @@
-//! Tests of `sluice-witness --reset-cluster`.
+//! Tests of `sluice-witness --reset-cluster`, and of the lock on its state folder.
 
 use std::fs;
 use std::process::Command;
@@ -33,6 +33,20 @@ async fn only_a_stopped_witness_is_reset() {
 
     witness.start().await;
     assert_ne!(witness.status().await.unwrap().cluster_id, old);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn witness_refuses_the_state_folder_of_a_running_member() {
+    let mut witness = Member::new("w1", Program::Witness);
+    fs::create_dir(witness.path("state")).unwrap();
+    let held = fs::File::create(witness.path("state/lock")).unwrap();
+    held.lock().unwrap();
+
+    witness.spawn();
+
+    assert_eq!(witness.wait_for_exit().await.code(), Some(1));
+    assert!(witness.log().contains("a running member holds this folder"), "{}", witness.log());
+    assert!(!has_store(&witness.path("state")));
 }
 
 #[test]
