@@ -54,7 +54,7 @@ impl Estimate {
         let fields = SCHEMA.fields(index);
         let mut previous = 0;
         while !bytes.is_empty() {
-            let (number, value) = next_field(fields, &mut bytes)?;
+            let (number, value) = next_field(&mut bytes)?;
             if let Some(field) = fields.iter().find(|field| field.number == number) {
                 let is_first = number != previous;
                 self.field(field, value, is_first, depth).map_err(|error| within(field, error))?;
@@ -101,15 +101,10 @@ impl Estimate {
 
 /// Splits off the next field, and returns its number and, if it is length-delimited, its value. Uses prost's own
 /// primitives, so that both agree on where a field ends.
-fn next_field<'a>(
-    fields: &[Field],
-    bytes: &mut &'a [u8],
-) -> Result<(u32, Option<&'a [u8]>), BadField> {
+fn next_field<'a>(bytes: &mut &'a [u8]) -> Result<(u32, Option<&'a [u8]>), BadField> {
     let malformed = |why: DecodeError| bad("", &why);
     let (number, wire_type) = decode_key(bytes).map_err(malformed)?;
-    // prost reads a map entry as length-delimited, whatever its wire type.
-    let is_map = || fields.iter().any(|field| field.number == number && field.is_map);
-    if wire_type != WireType::LengthDelimited && !is_map() {
+    if wire_type != WireType::LengthDelimited {
         skip_field(wire_type, number, bytes, DecodeContext::default()).map_err(malformed)?;
         return Ok((number, None));
     }

@@ -121,11 +121,10 @@ fn map_entry_with_a_wrong_wire_type_hides_no_element() {
     let trunk = nested(&[5], &nested(&[5], &[]).repeat(100));
     let with_label = |wire_type: u8| [&[0x98 | wire_type, 0x01, 0][..], &trunk].concat();
     let correct = with_label(WireType::LengthDelimited as u8);
-    let expected = v1::Resource::decode(&correct[..]).unwrap();
 
+    // The estimate would skip such an entry by its wire type, so prost must not read it in another way.
     for bytes in (0..=5).map(with_label) {
-        assert_eq!(v1::Resource::decode(&bytes[..]).unwrap(), expected);
-        assert_eq!(estimate::<v1::Resource>(&bytes), estimate::<v1::Resource>(&correct));
+        assert_eq!(v1::Resource::decode(&bytes[..]).is_ok(), bytes == correct);
     }
 }
 
