@@ -2,11 +2,13 @@
 
 use std::fs::File;
 use std::io::{self, Read, Write as _};
+use std::ops::Range;
 use std::path::Path;
 
-use pcap_file::DataLink;
 use pcap_file::pcap::PcapReader;
-use pcap_file::pcapng::{Block, PcapNgReader};
+use pcap_file::pcapng::blocks::{ENHANCED_PACKET_BLOCK, PACKET_BLOCK, SIMPLE_PACKET_BLOCK};
+use pcap_file::pcapng::{PcapNgReader, PcapNgState, RawBlock};
+use pcap_file::{DataLink, Endianness};
 
 use crate::args::Captured;
 use crate::failure::Failure;
@@ -110,23 +112,38 @@ fn in_pcap(input: impl Read, number: u64) -> Result<Record, Problem> {
 fn in_pcapng(input: impl Read, number: u64) -> Result<Record, Problem> {
     let mut reader = PcapNgReader::new(input).map_err(|_| Problem::Format)?;
     let mut passed = 0;
-    while let Some(block) = reader.next_block() {
+    // Read raw blocks, because the library rejects a block for its options, such as a comment that is not UTF-8.
+    while let Some(block) = reader.next_raw_block() {
         let (block, state) = block.map_err(|_| Problem::Damaged(passed))?;
-        let (interface, data, len) = match block {
-            Block::EnhancedPacket(it) => (it.interface_id, it.data, it.original_len),
-            Block::Packet(it) => (it.interface_id.into(), it.data, it.original_len),
-            Block::SimplePacket(it) => (0, it.data, it.original_len),
-            _ => continue,
-        };
-        passed += 1;
-        if passed == number {
-            let interface =
-                usize::try_from(interface).ok().and_then(|at| state.interfaces().get(at));
-            let interface = interface.ok_or(Problem::Damaged(passed - 1))?;
-            return Record::new(interface.linktype, &data, len);
+        if !matches!(block.type_, ENHANCED_PACKET_BLOCK | PACKET_BLOCK | SIMPLE_PACKET_BLOCK) {
+            continue;
         }
+        if passed + 1 == number {
+            let (link, data, len) = packet(&block, state).ok_or(Problem::Damaged(passed))?;
+            return Record::new(link, data, len);
+        }
+        passed += 1;
     }
     Err(Problem::Missing(passed))
+}
+
+/// Returns the link type, the data and the original length of a packet block.
+fn packet<'a>(block: &'a RawBlock<'_>, state: &PcapNgState) -> Option<(DataLink, &'a [u8], u32)> {
+    let shift_in = |sum: u32, byte: &u8| sum << 8 | u32::from(*byte);
+    let number = |field: Range<usize>| {
+        let bytes = block.body.get(field)?.iter();
+        Some(match state.endianness() {
+            Endianness::Big => bytes.fold(0, shift_in),
+            Endianness::Little => bytes.rfold(0, shift_in),
+        })
+    };
+    let (interface, data, len) = if block.type_ == SIMPLE_PACKET_BLOCK {
+        (0, block.body.get(4..)?, number(0..4)?)
+    } else {
+        let interface = number(if block.type_ == PACKET_BLOCK { 0..2 } else { 0..4 })?;
+        (interface, block.body.get(20..)?.get(..number(12..16)? as usize)?, number(16..20)?)
+    };
+    Some((state.interfaces().get(interface as usize)?.linktype, data, len))
 }
 
 #[cfg(test)]
@@ -144,11 +161,12 @@ mod tests {
     }
 
     /// Builds a pcapng with the same two frames, the second on another interface and after a non-packet block.
+    /// The first has a comment that is not UTF-8.
     fn pcapng(link: u32) -> Vec<u8> {
         let blocks: [&[u32]; 6] = [
             &[0x0a0d_0d0a, 28, 0x1a2b_3c4d, 1, u32::MAX, u32::MAX, 28],
             &[1, 20, 1, 4, 20],
-            &[6, 36, 0, 0, 0, 4, 4, 1, 36],
+            &[6, 48, 0, 0, 0, 4, 4, 1, 0x0001_0001, 0xe9, 0, 48],
             &[1, 20, link, 4, 20],
             &[0x0bad, 16, 0, 16],
             &[6, 36, 1, 0, 0, 4, 1514, 2, 36],
