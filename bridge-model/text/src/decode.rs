@@ -12,7 +12,7 @@ pub struct NotText {
     pub offset: usize,
 }
 
-/// The text of a file in UTF-8, UTF-16 or UTF-32, without its byte order mark. Line ends stay as they are.
+/// The text of a file in UTF-8, UTF-16 or UTF-32, without byte order marks. Line ends stay as they are.
 ///
 /// Without a mark, the zero bytes of the first character give the encoding (YAML 1.2.2, section 5.2).
 /// Legacy code pages are not guessed.
@@ -26,7 +26,8 @@ pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
     }?;
     let marks = text.len() - text.trim_start_matches('\u{feff}').len();
     text.drain(..marks);
-    Ok(text)
+    // Files that were joined with `cat` keep their marks.
+    Ok(if text.contains("\n\u{feff}") { text.replace("\n\u{feff}", "\n") } else { text })
 }
 
 fn utf8(bytes: &[u8]) -> Result<String, NotText> {
@@ -76,6 +77,12 @@ mod tests {
             }
         }
         assert_eq!(decode(b"").as_deref(), Ok(""));
+    }
+
+    #[test]
+    fn joined_files_lose_each_byte_order_mark() {
+        let joined = "\u{feff}a: 1\n\u{feff}---\nb: 2\n";
+        assert_eq!(decode(joined.as_bytes()).as_deref(), Ok("a: 1\n---\nb: 2\n"));
     }
 
     #[test]
