@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 
-use crate::text::needs_escape;
+use crate::text::needs_escape_in_document;
 
 /// The value of a field, as a YAML type. [`fmt::Display`] writes it as one line of valid YAML.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,8 +68,7 @@ fn write_quoted(f: &mut fmt::Formatter<'_>, text: &str) -> fmt::Result {
             '"' | '\\' => write!(f, "\\{c}")?,
             '\n' => f.write_str("\\n")?,
             '\t' => f.write_str("\\t")?,
-            // YAML forbids U+FFFE and U+FFFF in a file.
-            _ if !needs_escape(c) && !matches!(c, '\u{fffe}' | '\u{ffff}') => f.write_char(c)?,
+            _ if !needs_escape_in_document(c) => f.write_char(c)?,
             '\0'..='\u{ffff}' => write!(f, "\\u{:04x}", u32::from(c))?,
             _ => write!(f, "\\U{:08x}", u32::from(c))?,
         }

@@ -65,7 +65,7 @@ pub fn escape_lines(text: &str) -> String {
 pub fn escape_json(document: &str) -> String {
     let mut safe = String::with_capacity(document.len());
     for c in document.chars() {
-        if c != '\n' && needs_escape(c) {
+        if c != '\n' && needs_escape_in_document(c) {
             for unit in c.encode_utf16(&mut [0; 2]) {
                 _ = write!(safe, "\\u{unit:04x}");
             }
@@ -74,6 +74,11 @@ pub fn escape_json(document: &str) -> String {
         }
     }
     safe
+}
+
+/// Whether JSON or YAML must escape `c`. YAML, which also reads JSON, forbids U+FFFE and U+FFFF in a file.
+pub fn needs_escape_in_document(c: char) -> bool {
+    needs_escape(c) || matches!(c, '\u{fffe}' | '\u{ffff}')
 }
 
 /// Whether [`Escaped`] replaces `c`. The joiners U+200C and U+200D stay: Persian and emoji need them.

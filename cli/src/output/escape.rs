@@ -1,6 +1,6 @@
 //! Escapes terminal control characters in text that came from a user, a neighbour or a file.
 
-use bridge_model::text::{Escaped, needs_escape};
+use bridge_model::text::{Escaped, needs_escape, needs_escape_in_document};
 
 use super::Colour;
 
@@ -34,7 +34,7 @@ pub(crate) fn indented(text: &str, columns: usize) -> String {
     lines.join(&format!("\n{:columns$}", ""))
 }
 
-/// Whether JSON or YAML holds a character that a terminal would act on.
+/// Whether JSON or YAML holds a character that a terminal would act on, or that YAML forbids.
 pub(super) fn is_unsafe(document: &str) -> bool {
-    document.contains(|c| c != '\n' && needs_escape(c))
+    document.contains(|c| c != '\n' && needs_escape_in_document(c))
 }

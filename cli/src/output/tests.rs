@@ -118,6 +118,13 @@ fn printed(format: Format, colour: Colour) -> String {
 }
 
 #[test]
+fn documents_escape_what_yaml_forbids() {
+    for text in [json(&"\u{fffe}").unwrap(), yaml(&"\ta\n\u{ffff}").unwrap()] {
+        assert!(text.is_ascii(), "{text:?}");
+    }
+}
+
+#[test]
 fn all_formats_escape_terminal_controls_and_bidi_overrides() {
     for format in [Format::Table, Format::Wide, Format::Name, Format::Json, Format::Yaml] {
         let text = printed(format, Colour::Off);
