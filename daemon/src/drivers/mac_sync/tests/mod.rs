@@ -118,13 +118,13 @@ impl World {
 
     /// Exchanges all due messages between the two registries.
     fn exchange(&mut self) {
-        let mut own = self.own.registry.lock();
-        while let Some(macs) = own.next(NOW, THERE) {
-            let receipt = self.other.receive(NOW, HERE, &macs);
+        let (now, mut own) = (self.own.now(), self.own.registry.lock());
+        while let Some(macs) = own.next(now, THERE) {
+            let receipt = self.other.receive(now, HERE, &macs);
             own.acknowledged(THERE, receipt);
         }
-        while let Some(macs) = self.other.next(NOW, HERE) {
-            let receipt = own.receive(NOW, THERE, &macs);
+        while let Some(macs) = self.other.next(now, HERE) {
+            let receipt = own.receive(now, THERE, &macs);
             self.own.received.fetch_add(1, Ordering::Relaxed);
             self.other.acknowledged(HERE, receipt);
         }
