@@ -253,9 +253,10 @@ impl<const IS_V6: bool, const IS_GRE: bool> Outer<'_, IS_V6, IS_GRE> {
                 let (udp, addresses) = (scratch.words[UDP][index], Self::addresses(scratch, index));
                 let port = if IS_GRE { 0 } else { ((udp >> 16 & 0xffff) as u16).swap_bytes() };
                 let is_sender = |source: &SourceImage| {
-                    (0..Self::ADDRESS_WORDS).all(|at| source.addresses[at] == addresses[at])
-                        && source.vxlan_port == port
-                        && source.is_v6 == IS_V6
+                    // The compiler does not unroll `all`, even over one word.
+                    let differing = (0..Self::ADDRESS_WORDS)
+                        .fold(0, |bits, at| bits | source.addresses[at] ^ addresses[at]);
+                    differing == 0 && source.vxlan_port == port && source.is_v6 == IS_V6
                 };
                 let slot = usize::try_from(scratch.words[SLOT][index]).unwrap_or(usize::MAX);
                 let Some(source) = sources.find(slot, is_sender) else { return false };
