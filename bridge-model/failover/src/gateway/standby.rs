@@ -133,7 +133,8 @@ impl Gateway {
                     continue;
                 }
                 if *backup == self.host {
-                    held.taken.extend((!leases.fenced.contains(backup)).then_some(id));
+                    // A backup that has failed gets no lease again, and a row without one would stop its whole trunk.
+                    held.taken.extend((!has_failed(backup)).then_some(id));
                 } else if is_df || !has_failed(designated) {
                     held.rerouted.insert(id);
                 }

@@ -2,6 +2,8 @@
 
 use std::assert_matches;
 
+use bridge_model::compile::Basis;
+
 use super::*;
 
 #[test]
@@ -70,6 +72,28 @@ fn standby_takeover_survives_republished_tables_and_ends_with_next_assignment() 
     assert_eq!(bench.compile(), [10]);
     bench.publish();
     assert!(bench.gateway.failed_over().is_empty());
+}
+
+#[test]
+fn backup_that_gives_up_the_segment_during_its_takeover_can_adopt_the_vlan() {
+    let mut bench = Bench::leased();
+    bench.publish();
+    bench.set_lease(20, LEASE);
+    bench.settle();
+
+    // The trunk bounces before the compile that follows the takeover.
+    let trunks = [(THERE, 0), (HERE, 0)].into();
+    bench.report(Report::Failed(Failed { trunks, ..Failed::default() }));
+    bench.set_lease(10, Duration::ZERO);
+    bench.set_lease(20, Duration::ZERO);
+    assert!(bench.compile().is_empty());
+    let adopted = [(name("gw-a"), [vid(20)].into_iter().collect())].into();
+    let verdict = Verdict { has_listened: true, adopted, ..Verdict::default() };
+    bench.view.verdicts = Some([(name("gw"), verdict)].into());
+    bench.publish();
+    bench.run();
+
+    assert_eq!(bench.gateway.bases().collect::<Vec<_>>(), [Basis::Claim]);
 }
 
 #[test]
