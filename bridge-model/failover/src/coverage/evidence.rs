@@ -54,6 +54,8 @@ pub struct Evidence {
     pub fenced: BTreeSet<Name>,
     /// The fresh reports, by member.
     pub reports: BTreeMap<Name, MemberReport>,
+    /// By host, the gateway bridges on which it would take no VLAN over.
+    pub resigned: BTreeMap<Name, BTreeSet<Name>>,
     /// A single failure that would end all leases.
     pub lease_risk: Option<String>,
     /// The gateways and witnesses without a fresh report.
@@ -68,7 +70,7 @@ impl Evidence {
     pub fn gather(
         state: &Replicated,
         observer: Observer<'_>,
-        mut reports: BTreeMap<Name, MemberReport>,
+        reports: BTreeMap<Name, MemberReport>,
     ) -> Self {
         let hubs = || state.members.iter().filter(|member| member.role.may_vote());
         let heard = hubs().filter(|member| reports.contains_key(&member.name)).count();
@@ -84,13 +86,19 @@ impl Evidence {
                 unknown.insert(host.clone());
             }
         }
-        // Heartbeats tell of a lost trunk sooner than reports do, and in every release.
+        let mut resigned: BTreeMap<_, _> =
+            reports.iter().map(|(host, report)| (host.clone(), report.resigned.clone())).collect();
+        // Heartbeats tell of a lost trunk sooner than reports do, in every release, and without the management network.
         for (id, seen) in observer.heartbeats.view.iter().filter(|(_, seen)| seen.is_alive) {
-            let report = state.members.get(*id).and_then(|member| reports.get_mut(&member.name));
-            if let Some((report, assignments)) = report.zip(state.assignments.as_deref()) {
+            if let Some((member, assignments)) =
+                state.members.get(*id).zip(state.assignments.as_deref())
+            {
                 let segments = assignments.current().segments.keys().zip(0..);
                 let lost = segments.filter(|(_, index)| seen.unusable.contains(index));
-                report.resigned.extend(lost.map(|(name, _)| name.clone()));
+                resigned
+                    .entry(member.name.clone())
+                    .or_default()
+                    .extend(lost.map(|(name, _)| name.clone()));
             }
         }
         let lease_risk =
@@ -100,7 +108,7 @@ impl Evidence {
         let fenced = fenced.filter(|name| name != observer.name).collect();
         let silent_voters = hubs().map(|member| member.name.clone());
         let silent_voters = silent_voters.filter(|name| !reports.contains_key(name)).collect();
-        Self { forwarding, unknown, fenced, reports, lease_risk, silent_voters }
+        Self { forwarding, unknown, fenced, reports, resigned, lease_risk, silent_voters }
     }
 
     /// The fresh reports on their peers of the gateways other than `host`.

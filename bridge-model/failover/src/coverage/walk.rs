@@ -178,7 +178,7 @@ impl Walk<'_> {
             LegState::Absent
         } else if is_behind && !forwards {
             LegState::NotProgrammed
-        } else if report.is_some_and(|it| it.resigned.contains(self.gateway)) {
+        } else if self.evidence.resigned.get(host).is_some_and(|it| it.contains(self.gateway)) {
             reported.min(LegState::Resigned)
         } else {
             reported

@@ -339,6 +339,17 @@ fn drained_resigned_or_dead_host_is_no_backup() {
 }
 
 #[test]
+fn heartbeats_tell_of_a_lost_trunk_when_reports_do_not_arrive() {
+    let mut scene = pair().sees("a", "b", Some(&[]));
+    scene.reports.remove("b");
+    scene.heartbeats.view.get_mut(&NodeId(2)).unwrap().unusable.insert(0);
+    let coverage = Coverage::of(&scene.state, scene.evidence());
+    let legs = coverage.verdicts.iter().flat_map(|verdict| &verdict.legs);
+    let of_b: Vec<_> = legs.filter(|leg| leg.host == name("b")).map(|leg| leg.state).collect();
+    assert_eq!(of_b, [LegState::Resigned; 2]);
+}
+
+#[test]
 fn vlan_between_two_forwarders_may_be_moving_unless_something_has_failed() {
     let moving = "may be moving: no new forwarder has reported yet";
     for (scene, at_first) in [
