@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use crate::faults::{Fault, Kind, POWER_OFF, Plan, SILENT};
-use crate::site::{Arbitration, Bfd};
+use crate::site::{Arbitration, Bfd, Layout};
 use crate::support::MS;
 use crate::world::World;
 
@@ -21,12 +21,13 @@ pub(crate) enum Bound {
     SecondEvent,
     SecondSilentTrunk,
     SpanningTree,
+    SilentPseudowire,
     ReturningPseudowire,
     StaleEntry,
     MissedAnnouncement,
 }
 
-const ROWS: [&str; 14] = [
+const ROWS: [&str; 15] = [
     "hand-over",
     "takeover",
     "takeover without a witness",
@@ -38,6 +39,7 @@ const ROWS: [&str; 14] = [
     "second event",
     "second silent trunk",
     "spanning tree",
+    "silent pseudowire",
     "returning pseudowire",
     "stale entry",
     "missed announcement",
@@ -75,6 +77,7 @@ impl Plan {
                 Bfd::Gateways | Bfd::None => Bound::SilentUnderlay,
             },
             Kind::UnderlayRack => Bound::LostVteps,
+            Kind::ToSibling if matches!(self.layout, Layout::Span) => Bound::SilentPseudowire,
             _ => Bound::Takeover,
         }
     }
