@@ -232,23 +232,22 @@ impl Site {
     }
 
     /// Whether a frame is redirected from one tunnel into another (redundancy rule 6). That happens if a peer sent it
-    /// only to this host, this host's trunk to the destination's segment has failed, and a third host serves that
+    /// only to this host, this host has a trunk to the destination's segment, and a third host serves that
     /// segment. Outside mode `mlag`, an external VTEP's frames are not redirected, since it may have flooded them.
     fn redirects(&self, arrival: &Arrival, to: &BridgePortKey) -> bool {
         let Some((key, host)) = self.link_key(to).zip(self.peer_at(to)) else { return false };
-        let has_failed = |trunk: &TrunkPort| {
+        let is_here = |trunk: &TrunkPort| {
             trunk.gateway_bridge == key.gateway_bridge
                 && self.carries(trunk, key.vid)
                 && self.trunk_is_up(trunk)
                 && self.link_here(trunk).is_some()
-                && self.egress_interface(trunk).is_none()
         };
         let is_host = self.peer_at(&arrival.bridge_port).is_some_and(|sender| sender.is_host());
         arrival.is_tunnelled()
             && (is_host || self.shares(&self.view.host, &key))
             && arrival.bridge_port != host.bridge_port()
             && (arrival.mark() == Mark::NONE || self.has_isolation_mark(arrival, Mark::ISOLATED))
-            && self.topology.trunks.values().any(has_failed)
+            && self.topology.trunks.values().any(is_here)
     }
 
     /// Whether split horizon forbids sending the frame to `to`. A frame from a tunnel never leaves by another tunnel

@@ -3,8 +3,8 @@
 use crate::faults::Class::{
     self, AfterRepair, Alone, Degraded, Forming, Links, LostPeers, Port, PortAmidChanges,
     PortAndOther, PortsAndOther, Rack, Retimed, Retired, Ring, RingThree, Shrinking,
-    SilentUnderlay, SilentUnderlayAndOther, Span, SpanThree, Storm, Switches, Switchover,
-    TwoBoxesAndThree, TwoDrains, WitnessDown, WrongDisk, WrongDiskAndOther,
+    SilentUnderlay, SilentUnderlayAndOther, SlowCompiles, Span, SpanThree, Storm, Switches,
+    Switchover, TwoBoxesAndThree, TwoDrains, WitnessDown, WrongDisk, WrongDiskAndOther,
 };
 
 /// The class, the seed, and the [dimensions](crate::dimensions) that the seed does not choose.
@@ -110,8 +110,10 @@ pub(crate) const RARE: &[(Class, u64, &str)] = &[
     ),
     (SpanThree, 30, "timers=Relaxed trees=Common"),
     (SpanThree, 391_892, ""),
+    (SpanThree, 402_026, ""),
     (SpanThree, 428_311, "timers=Slow trees=PerVlan"),
     (PortAmidChanges, 4, "timers=Default"),
+    (SlowCompiles, 401_956, ""),
     (Storm, 10, "timers=Relaxed"),
     (Rack, 500, ""),
     (Rack, 8_100_107, ""),

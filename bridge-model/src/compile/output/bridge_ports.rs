@@ -74,7 +74,7 @@ pub enum PushTags {
 /// (redundancy rule 6).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Redirect {
-    /// No redirection: no local trunk to the segment has failed.
+    /// No redirection: this host has no trunk to the segment, or relays in a switchover.
     Never,
     /// Redirects frames from Sluice hosts only. An external VTEP does not mark flooded frames, so redirecting its
     /// frames would duplicate them. Such a VTEP relearns the MACs from the new DF's announcements instead.

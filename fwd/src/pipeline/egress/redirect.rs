@@ -1,7 +1,7 @@
-//! The only tunnel-to-tunnel forwarding (redundancy rule 6). After a local trunk fails, peers that do not know yet
-//! still send frames for its Ethernet segment here. Those frames are redirected, once, to the host that now serves the
-//! segment. Frames that an external VTEP sends to an anycast address are also redirected, since only one sibling
-//! receives them.
+//! The only tunnel-to-tunnel forwarding (redundancy rule 6). When a local trunk has failed or stands by, peers
+//! with an outdated entry still send frames for its Ethernet segment here. Those frames are redirected, once, to the host
+//! that now serves the segment. Frames that an external VTEP sends to an anycast address are also redirected, since only
+//! one sibling receives them.
 //!
 //! This runs only where split horizon would drop the frame, so normally forwarded frames pay nothing.
 

@@ -300,8 +300,10 @@ impl Redirect {
     /// The redirect mode for the segment of a VLAN link that this host does not forward.
     fn of(local: &Local<'_>, key: &LinkKey) -> Self {
         let trunks = local.trunks.iter().filter(|trunk| trunk.gateway.name == key.gateway_bridge);
-        let mut failed = trunks.filter(|trunk| trunk.is_up && !trunk.is_usable);
-        match failed.find(|trunk| trunk.carried.contains(key.vid)) {
+        // The relay holds frames until the new DF forwards, which a redirect cannot.
+        let relays = local.df_roles.switchover_role(&key.gateway_bridge, key.vid).is_some();
+        let mut idle = trunks.filter(|trunk| trunk.is_up && !(relays && trunk.is_usable));
+        match idle.find(|trunk| trunk.carried.contains(key.vid)) {
             None => Self::Never,
             Some(trunk) if trunk.gateway.mode == RedundancyMode::Mlag => Self::FromAll,
             Some(_) => Self::FromHosts,

@@ -144,7 +144,7 @@ fn gre_carries_segment_mark_in_top_byte_of_key() {
 }
 
 #[test]
-fn case_66_host_with_failed_trunk_redirects_unicast_once() {
+fn case_66_host_with_standby_or_failed_trunk_redirects_unicast_once() {
     // Pick a name for the trunk of `o2` that wins the election for VLAN 10, so that the local trunk stands by.
     let names = ('a'..='z').filter(|letter| *letter != 't').map(|letter| name(&letter.to_string()));
     let vid = VlanId::new(10).unwrap();
@@ -153,15 +153,15 @@ fn case_66_host_with_failed_trunk_redirects_unicast_once() {
     let mut w = world_of(&text.replace("OURS", "10").replace("OTHERS", "10"));
     w.send("up0", &marked("192.0.2.2", 1, &frame("S", "*")));
     let to = |source| frame(source, "S");
-    check(&mut w, &[("up0", vxlan("192.0.2.3", 5001, &to("C")), "drop split_horizon")]);
-
-    let (topology, mut view) = (w.topology.clone(), w.view.clone());
-    view.interfaces[w.interface("eth1").index()].link = Link::Down;
-    w.reconfigure(topology, view);
-    let outcome = w.send("up0", &vxlan("192.0.2.3", 5001, &to("C")));
-    let [copy] = &sent_by(&w, "up0", &outcome)[..] else { panic!("{outcome:?}") };
-    assert_eq!((copy[14 + 19], copy[14 + 20 + 8 + 7]), (2, 0x7f));
-    assert_eq!(copy[50..], to("C").bytes);
+    for link in [Link::Up, Link::Down] {
+        let (topology, mut view) = (w.topology.clone(), w.view.clone());
+        view.interfaces[w.interface("eth1").index()].link = link;
+        w.reconfigure(topology, view);
+        let outcome = w.send("up0", &vxlan("192.0.2.3", 5001, &to("C")));
+        let [copy] = &sent_by(&w, "up0", &outcome)[..] else { panic!("{link:?}: {outcome:?}") };
+        assert_eq!((copy[14 + 19], copy[14 + 20 + 8 + 7]), (2, 0x7f));
+        assert_eq!(copy[50..], to("C").bytes);
+    }
     check(
         &mut w,
         &[
