@@ -173,7 +173,11 @@ impl Agent {
                     if changed.is_err() {
                         return;
                     }
-                    let newest = Arc::clone(&state.borrow_and_update());
+                    let mut newest = Arc::clone(&state.borrow_and_update());
+                    // A single host confirms its last log entries itself, so it need not start with an outdated site.
+                    if first.is_some() && newest.members.iter().count() == 1 {
+                        newest = self.cluster.read().await.unwrap_or(newest);
+                    }
                     is_started = self.follow(&newest).await;
                     self.report(&programmed, Occasion::Change);
                 }
@@ -212,8 +216,7 @@ impl Agent {
         // running the site file, which is a copy of the last committed revision.
         if state.revision < self.shared.site().revision && !is_newest(&self.cluster, state).await {
             self.retry_in = Some(0);
-            // A single host confirms them itself, so its API need not start with an outdated site and history.
-            return state.members.iter().count() > 1;
+            return true;
         }
         if !self.file_is_copy {
             self.file_is_copy = true;
@@ -250,13 +253,7 @@ impl Agent {
     /// site changed.
     async fn propose_offline_edit(&self, state: &Arc<Replicated>) -> bool {
         let is_alone = state.members.iter().count() <= 1;
-        // Checking an edit for data loss needs a state that includes the last log entries.
-        let state = if is_alone && Some(state.revision) < self.local.files().last_revision() {
-            self.cluster.read().await.unwrap_or_else(|_| Arc::clone(state))
-        } else {
-            Arc::clone(state)
-        };
-        let checked = read_site(self.local.files(), &state).and_then(|(unowned, text)| {
+        let checked = read_site(self.local.files(), state).and_then(|(unowned, text)| {
             let (_, owned) = state.topology.split(None);
             let site = owned.merge(&unowned, Prune::Keep);
             let is_first = *state.topology == Topology::default();
