@@ -153,7 +153,8 @@ def vtep_reboot(chaos):
 @fault(1, ONE_SWITCH)
 def vtep_forgets(chaos):
     chaos.note("the VTEP runs its script again, and floods until it has learned")
-    chaos.rack.vtep.run_script()
+    with chaos.excusing(excuses.VTEP_OFF, ways_of_vms(chaos.rack, [TENANT])):
+        chaos.rack.vtep.run_script()
 
 
 @fault(1, ONE_SWITCH)
