@@ -185,7 +185,7 @@ fn sightings(cluster: &Cluster, shared: &Shared, keeper: &LeaseKeeper, own: &Vid
         let session = protocols.peer(host).and_then(|peer| peer.bfd.as_ref());
         session.is_some_and(|session| session.state == State::Up)
     };
-    let (mut sightings, mut claims) = (Sightings::new(), keeper.peer_claims());
+    let (mut sightings, mut claims) = (Sightings::new(), keeper.with_gateway(Gateway::sightings));
     for host in trunk_hosts(&state.topology) {
         if *host == shared.host.name {
             sightings.insert(host.clone(), Some(own.clone()));
@@ -193,7 +193,7 @@ fn sightings(cluster: &Cluster, shared: &Shared, keeper: &LeaseKeeper, own: &Vid
             // The peer's report is more exact than its claims, which ignore stalls and blocked VLANs.
             sightings.insert(host.clone(), None);
         } else if claims.contains_key(host) || answers_bfd(host) {
-            sightings.insert(host.clone(), claims.remove(host));
+            sightings.insert(host.clone(), claims.remove(host).flatten());
         }
     }
     sightings

@@ -26,6 +26,7 @@ pub use self::format::{Claim, Flags, Overlay, Received, Run, Standing};
 use self::segment::Segment;
 use self::site::{Layout, Site};
 pub(crate) use self::transmit::ROUNDS;
+use crate::coverage::Sightings;
 use crate::host::{Faults, Host};
 use crate::timing::Timing;
 use crate::vids::Vids;
@@ -377,6 +378,22 @@ impl Claims {
             }
         }
         forwarded
+    }
+
+    /// Returns what the claims show of live gateways. One that has resigned keeps the VIDs that nobody requests, even on
+    /// a dead trunk, so its claim does not show that they pass.
+    pub(crate) fn sightings(&self, now: Duration) -> Sightings {
+        let is_in_doubt = |host: &Name| {
+            let mut runs = self.segments.values().flat_map(|segment| segment.runs_of(host));
+            runs.any(|run| {
+                run.is_live(now) && run.claim.flags.has_resigned && !run.forwarded().is_empty()
+            })
+        };
+        let sighting = |(host, vids): (Name, Vids)| {
+            let vids = (!is_in_doubt(&host)).then_some(vids);
+            (host, vids)
+        };
+        self.forwarded_by_peers(now).into_iter().map(sighting).collect()
     }
 
     /// Returns the VIDs that siblings forward, by the time of their last claims. It names the sibling for those that

@@ -9,6 +9,7 @@ use bridge_model::types::Name;
 
 use super::{Effect, Gateway};
 use crate::claims::{Claims, Facts, Outgoing, Received, Source};
+use crate::coverage::Sightings;
 use crate::host::Faults;
 use crate::vids::Vids;
 
@@ -21,6 +22,11 @@ impl Gateway {
     /// Returns, by host, the VIDs that other gateways announce as forwarded.
     pub fn peer_claims(&self) -> BTreeMap<Name, Vids> {
         self.claims.forwarded_by_peers(self.now)
+    }
+
+    /// Returns the other gateways whose claims arrive, for this host's report.
+    pub fn sightings(&self) -> Sightings {
+        self.claims.sightings(self.now)
     }
 
     /// Whether a sibling's claims arrive, and do not announce its departure.

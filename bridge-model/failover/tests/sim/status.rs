@@ -73,10 +73,10 @@ impl DataPlane {
         let reached = failover::trunk_hosts(&self.topology)
             .into_iter()
             .filter(|host| !self.view.peers_down.contains(*host));
-        let known = self.gateway.peer_claims().into_iter().chain([(self.view.host.clone(), own)]);
         let sightings = reached
             .map(|host| (host.clone(), None))
-            .chain(known.map(|(host, vids)| (host, Some(vids))))
+            .chain(self.gateway.sightings())
+            .chain([(self.view.host.clone(), Some(own))])
             .collect();
         let resigned = self.gateway.claims().resigned();
         let peers = compared.report.clone();

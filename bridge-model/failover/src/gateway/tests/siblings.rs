@@ -177,6 +177,23 @@ fn claim_of_a_silent_sibling_expires_without_any_event() {
 }
 
 #[test]
+fn claim_of_a_sibling_with_a_dead_trunk_does_not_show_that_its_vlans_pass() {
+    let mut pair = Pair::new();
+    let sibling = &mut pair.benches[1];
+    sibling.end_listening();
+    sibling.set_lease(20, Duration::from_secs(60));
+    sibling.compile();
+    sibling.publish();
+    for (link, sighting) in [(Link::Up, Some(only(20))), (Link::Down, None)] {
+        let Bench { gateway, topology, view, .. } = &mut pair.benches[1];
+        view.interfaces[0].link = link;
+        gateway.handle(pair.now, Event::Links(Host { topology, view }));
+        pair.run([Reached; 2], STEP * 100);
+        assert_eq!(pair.benches[0].gateway.sightings(), [(name("gw-b"), sighting)].into());
+    }
+}
+
+#[test]
 fn r6_gap_begins_with_the_last_claim_of_a_sibling_that_dies_or_returns_without_the_vlan() {
     let (hold, long) = (Timing::default().claim_hold(), Duration::from_secs(60));
     for returns in [false, true] {
