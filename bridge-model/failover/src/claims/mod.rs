@@ -26,7 +26,6 @@ pub use self::format::{Claim, Flags, Overlay, Received, Run, Standing};
 use self::segment::Segment;
 use self::site::{Layout, Site};
 pub(crate) use self::transmit::ROUNDS;
-use crate::coverage::Sightings;
 use crate::host::{Faults, Host};
 use crate::timing::Timing;
 use crate::vids::Vids;
@@ -382,7 +381,7 @@ impl Claims {
 
     /// Returns what the claims show of live gateways. One that has resigned keeps the VIDs that nobody requests, even on
     /// a dead trunk, so its claim does not show that they pass.
-    pub(crate) fn sightings(&self, now: Duration) -> Sightings {
+    pub(crate) fn sightings(&self, now: Duration) -> BTreeMap<Name, Option<Vids>> {
         let is_in_doubt = |host: &Name| {
             let mut runs = self.segments.values().flat_map(|segment| segment.runs_of(host));
             runs.any(|run| {

@@ -9,7 +9,6 @@ use bridge_model::types::Name;
 
 use super::{Effect, Gateway};
 use crate::claims::{Claims, Facts, Outgoing, Received, Source};
-use crate::coverage::Sightings;
 use crate::host::Faults;
 use crate::vids::Vids;
 
@@ -25,7 +24,7 @@ impl Gateway {
     }
 
     /// Returns the other gateways whose claims arrive, for this host's report.
-    pub fn sightings(&self) -> Sightings {
+    pub fn sightings(&self) -> BTreeMap<Name, Option<Vids>> {
         self.claims.sightings(self.now)
     }
 
