@@ -134,10 +134,10 @@ fn forwarding_has_returned(world: &mut World) -> Verdict {
     let vms: Vec<u8> = world.plan.vm_locations().filter(is_served).flat_map(traffic::vms).collect();
     let mut numbers = Vec::new();
     let probes = vms.iter().map(|vm| (SERVER, *vm)).chain(vms.iter().map(|vm| (*vm, SERVER)));
-    let has_port = |vlan: &usize| working.iter().any(|host| world.port_passes(*host, *vlan));
+    let has_path = |vlan: &usize| working.iter().any(|host| world.has_path(*host, *vlan));
     let hides_mute_port = |vlan| world.looks_split(vlan) || world.looks_like_storm_control();
     let vlans: Vec<usize> =
-        (0..2).filter(|vlan| has_port(vlan) && !hides_mute_port(*vlan)).collect();
+        (0..2).filter(|vlan| has_path(vlan) && !hides_mute_port(*vlan)).collect();
     for (source, destination) in probes {
         for &vlan in &vlans {
             numbers.push(world.send(vlan, source, destination));

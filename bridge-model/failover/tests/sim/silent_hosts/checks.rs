@@ -108,8 +108,10 @@ impl World {
         let Some(index) = flow.sent else { return };
         let has_arrived = |&(index, at): &(usize, usize)| self.ledger.0[index].copies[at] > 0;
         if has_arrived(&(index, host.location)) {
-            // An old forwarder's relay hides a stale entry for a while.
-            let was_hindered = flow.was_hindered && self.ledger.0[index].is_relayed;
+            // An old forwarder's relay hides a stale entry for a while. The sender may also have missed an announcement
+            // since this frame.
+            let sent = &self.ledger.0[index];
+            let was_hindered = flow.was_hindered && sent.is_relayed || self.is_deaf(from, sent.at);
             *flow = Flow { since: flow.since, was_hindered, ..Flow::default() };
             return;
         }
