@@ -39,9 +39,9 @@ pub struct Mark(pub u8);
 impl Mark {
     /// No segment and not flooded.
     pub const NONE: Self = Self(0);
-    /// Marks a frame that was redirected by a host whose trunk has failed, or that received it on an anycast address.
-    /// The frame's source MAC is therefore not behind the sending host. No Ethernet segment has this number. A host
-    /// also marks its own multicast queries like this, so that their source is not learned.
+    /// Marks a frame that was redirected by a host whose trunk has failed or stands by, or that received it on an
+    /// anycast address. The frame's source MAC is therefore not behind the sending host. No Ethernet segment has this
+    /// number. A host also marks its own multicast queries like this, so that their source is not learned.
     ///
     /// No frame is redirected twice. Nor is a flooded frame, which other hosts also have, or a frame from an Ethernet
     /// segment, which could loop back to it.

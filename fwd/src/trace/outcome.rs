@@ -79,7 +79,7 @@ pub enum Step {
         entry: Option<Entry>,
     },
     /// The frame arrived in a tunnel and is redirected into another, because the trunk to the destination's Ethernet
-    /// segment has failed.
+    /// segment has failed or stands by.
     Redirected,
     /// The frame is an ARP/ND request for a known address, and is replaced by the reply.
     Answered {
@@ -113,7 +113,7 @@ pub enum Learning {
     Off,
     /// The MAC flaps, so its entry moves only when its port is quiet.
     Pinned,
-    /// Not learned: a host with a failed trunk redirected the frame.
+    /// Not learned: another host redirected the frame.
     Redirected,
     /// Not learned, and the frame is dropped.
     Refused(DropReason),

@@ -379,8 +379,8 @@ impl Claims {
         forwarded
     }
 
-    /// Returns what the claims show of live gateways. One that has resigned keeps the VIDs that nobody requests, even on
-    /// a dead trunk, so its claim does not show that they pass.
+    /// Returns, by live gateway, the VIDs that it claims to forward; `None` if it claims some although it has resigned.
+    /// A resigned gateway keeps the VIDs that nobody requests, even on a dead trunk, so they may not pass.
     pub(crate) fn sightings(&self, now: Duration) -> BTreeMap<Name, Option<Vids>> {
         let is_in_doubt = |host: &Name| {
             let mut runs = self.segments.values().flat_map(|segment| segment.runs_of(host));

@@ -23,7 +23,7 @@ impl Gateway {
         self.claims.forwarded_by_peers(self.now)
     }
 
-    /// Returns the other gateways whose claims arrive, for this host's report.
+    /// Returns the VIDs that each sibling forwards by its claims, for this host's report; `None` if that is in doubt.
     pub fn sightings(&self) -> BTreeMap<Name, Option<Vids>> {
         self.claims.sightings(self.now)
     }
