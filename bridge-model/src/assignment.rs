@@ -41,9 +41,10 @@ impl fmt::Display for Incarnation {
 /// Maximum number of arbiters.
 const MAX_ARBITERS: usize = 5;
 
-/// The cluster members that acknowledge leases: three, five or none.
+/// The cluster members that acknowledge leases: three, five or none. Every heartbeat walks them, so they are a sorted
+/// array.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Arbiters(BTreeSet<NodeId>);
+pub struct Arbiters(ArrayVec<NodeId, MAX_ARBITERS>);
 
 /// The number of arbiters is neither three nor five.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -60,14 +61,14 @@ impl Arbiters {
     pub fn new(members: impl IntoIterator<Item = NodeId>) -> Result<Self, InvalidArbiters> {
         let members: BTreeSet<NodeId> = members.into_iter().collect();
         match members.len() {
-            3 | MAX_ARBITERS => Ok(Self(members)),
+            3 | MAX_ARBITERS => Ok(Self(members.into_iter().collect())),
             count => Err(InvalidArbiters { count }),
         }
     }
 
     /// The empty set, used before the first generation. It never reaches a majority.
     pub const fn none() -> Self {
-        Self(BTreeSet::new())
+        Self(ArrayVec::new_const())
     }
 
     /// Whether `member` is an arbiter.

@@ -31,6 +31,12 @@ pub(crate) fn add(vids: &mut Vids, more: &Vids) {
     }
 }
 
+/// Whether any VID is also in `other`.
+pub(crate) fn intersect(vids: &Vids, other: &Vids) -> bool {
+    vids.iter()
+        .any(|(gateway, vids)| other.get(gateway).is_some_and(|other| other.intersects(vids)))
+}
+
 /// Keeps only the VIDs that are also in `other`.
 pub(crate) fn keep(vids: &mut Vids, other: &Vids) {
     vids.retain(|gateway, vids| {

@@ -119,7 +119,13 @@ impl VlanSet {
 
     /// Whether there is no member.
     pub fn is_empty(&self) -> bool {
-        self.0.iter().all(|word| *word == 0)
+        // Without an early exit, the loop is vectorised.
+        self.0.iter().fold(0, |any, word| any | word) == 0
+    }
+
+    /// Whether another set has any of the members.
+    pub fn intersects(&self, other: &Self) -> bool {
+        self.0.iter().zip(other.0.iter()).any(|(own, other)| own & other != 0)
     }
 
     /// The members as runs of consecutive VIDs, ascending.

@@ -129,9 +129,7 @@ impl Gateway {
     }
 
     fn any_unannounced(&self, all: &Vids) -> bool {
-        let mut found = self.announcements.unannounced.clone();
-        vids::keep(&mut found, all);
-        !found.is_empty()
+        vids::intersect(&self.announcements.unannounced, all)
     }
 
     /// Keeps the heartbeats' flag up to date, for the old forwarders.

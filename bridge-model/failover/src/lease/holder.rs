@@ -130,6 +130,9 @@ impl Holder {
     }
 
     fn unusable_indices(&self, assignment: &Assignment) -> Vec<u16> {
+        if self.unusable.is_empty() {
+            return Vec::new();
+        }
         let unusable_index = |(index, name): (usize, &Name)| {
             self.unusable.contains(name).then(|| u16::try_from(index).unwrap_or(u16::MAX))
         };
@@ -224,13 +227,13 @@ impl Holder {
     /// would only turn a late ack into an outage until the next assignment, so the lease gets time to return. A
     /// returning lease is as safe as the first, because an arbiter never acknowledges a host that it has fenced.
     pub(super) fn give_up(&mut self, now: Duration, evidence: Evidence<'_>) {
-        let Some(assignments) = self.applied.clone() else { return };
+        let Some(assignments) = self.applied.as_deref() else { return };
         let held_until = self.held_until();
         let is_held = held_until.is_some_and(|end| now < end);
         self.has_held |= is_held;
         if !is_held && !self.released && now >= self.stall_grace_end {
             self.released = now >= self.lease_wait_end(held_until)
-                || self.has_held && self.has_backup(evidence, &assignments);
+                || self.has_held && self.has_backup(evidence, assignments);
         }
         self.given_up.extend(self.unusable_indices(assignments.current()));
     }
@@ -308,7 +311,7 @@ impl Holder {
     /// Records the VLAN groups whose DF has stopped permanently, because it was fenced or has reported so itself (rule
     /// T1).
     pub(super) fn note_vacated(&mut self, evidence: Evidence<'_>) {
-        let Some(assignments) = self.applied.clone() else { return };
+        let Some(assignments) = self.applied.as_deref() else { return };
         let assignment = assignments.current();
         for (index, group) in assignments.vlan_groups().iter().enumerate() {
             let host = group.pair.designated;
@@ -330,7 +333,7 @@ impl Holder {
 
     /// Records the hosts that can no longer forward under the previous generation.
     pub(super) fn note_cleared(&mut self, now: Duration, evidence: Evidence<'_>) {
-        let Some(assignments) = self.applied.clone() else { return };
+        let Some(assignments) = self.applied.as_deref() else { return };
         let Some(old) = assignments.previous() else { return };
         let generation = assignments.generation();
         let holders = old.segments.values().flat_map(DfTable::pairs);
