@@ -81,8 +81,7 @@ fn image(
     mut numbering: Numbering,
 ) -> Rc<Image> {
     let tables = compile(topology, view, &mut numbering).unwrap().tables;
-    let fids = ["b0", "b1"].map(|name| numbering.fid_of_bridge(&name.parse().unwrap(), None));
-    Rc::new(Image { epoch, tables, numbering, fids })
+    Rc::new(Image::new(epoch, tables, numbering))
 }
 
 impl DataPlane {
@@ -475,7 +474,7 @@ impl DataPlane {
         let mut image = Rc::clone(&self.published);
         if !failed_over.is_empty() {
             let tables = image.tables.failed_over(failed_over);
-            image = Rc::new(Image { tables, numbering: image.numbering.clone(), ..*image });
+            image = Rc::new(Image::new(image.epoch, tables, image.numbering.clone()));
         }
         self.publications += 1;
         for worker in 0..2 {

@@ -16,7 +16,7 @@ use failover::gateway::{DeadlineSlot, NEVER};
 
 use crate::mac_sync::Version;
 use crate::process::{Io, Output};
-use crate::site::{self, HOSTS, TRUNK};
+use crate::site::{self, HOSTS, TRUNK, VTEPS};
 use crate::traffic::{BROADCAST, FABRIC, Frame};
 
 #[derive(Debug)]
@@ -26,6 +26,10 @@ pub(crate) struct Image {
     pub(crate) numbering: Numbering,
     /// The learning domain of each VLAN, if the host has it.
     pub(crate) fids: [Option<Fid>; 2],
+    /// The trunks that each VLAN floods into. This and the next field are derived once, because most tasks read them.
+    flooded_trunks: [Vec<InterfaceId>; 2],
+    /// The bridge port that leads to each location, in each VLAN.
+    tunnel_ports: [[Option<BridgePortId>; VTEPS.end]; 2],
 }
 
 /// The mark: the byte next to the VNI in a tunnel header.
@@ -96,6 +100,24 @@ pub(crate) struct Workers {
 }
 
 impl Image {
+    pub(crate) fn new(epoch: Epoch, tables: Tables, numbering: Numbering) -> Self {
+        let fids = ["b0", "b1"].map(|name| numbering.fid_of_bridge(&name.parse().unwrap(), None));
+        let (flooded_trunks, tunnel_ports) = Default::default();
+        let mut image = Self { epoch, tables, numbering, fids, flooded_trunks, tunnel_ports };
+        image.flooded_trunks = fids.map(|fid| fid.map_or_default(|fid| image.trunks_of_flood(fid)));
+        image.tunnel_ports = fids.map(|fid| std::array::from_fn(|at| image.find_port_to(fid?, at)));
+        image
+    }
+
+    fn trunks_of_flood(&self, fid: Fid) -> Vec<InterfaceId> {
+        let routes = self.tables.fids[fid.index()].flood.iter().map(|to| self.route(fid, *to));
+        let trunks = routes.filter_map(|route| match route {
+            BridgePortRoute::Port { interface, .. } if interface >= TRUNK => Some(interface),
+            _ => None,
+        });
+        trunks.collect()
+    }
+
     pub(crate) fn route(&self, fid: Fid, bridge_port: BridgePortId) -> BridgePortRoute {
         let domain = self.tables.fids.get(fid.index());
         let bridge_port = domain.and_then(|domain| domain.bridge_ports.get(bridge_port.index()));
@@ -109,6 +131,11 @@ impl Image {
 
     /// The bridge port that leads to another host.
     pub(crate) fn port_to(&self, fid: Fid, host: usize) -> Option<BridgePortId> {
+        let vlan = self.fids.iter().position(|known| *known == Some(fid)).unwrap();
+        self.tunnel_ports[vlan][host]
+    }
+
+    fn find_port_to(&self, fid: Fid, host: usize) -> Option<BridgePortId> {
         let vni = self.tables.underlay.vnis.values().find(|vni| vni.fid == fid)?;
         vni.bridge_ports.get(&self.peer(host)?).copied()
     }
@@ -147,17 +174,8 @@ impl Workers {
 
     /// Returns until when any worker would flood into a VLAN of the physical network.
     pub(crate) fn forwards_until(&self, vlan: usize) -> Duration {
-        let domains = self.images.iter().filter_map(|image| Some((image, image.fids[vlan]?)));
-        let routes = domains.flat_map(|(image, fid)| {
-            image.tables.fids[fid.index()].flood.iter().map(move |to| image.route(fid, *to))
-        });
-        let deadlines = routes.filter_map(|route| match route {
-            BridgePortRoute::Port { interface, .. } if interface >= TRUNK => {
-                Some(self.deadline(interface, true))
-            }
-            _ => None,
-        });
-        deadlines.max().unwrap_or_default()
+        let trunks = self.images.iter().flat_map(|image| &image.flooded_trunks[vlan]);
+        trunks.map(|trunk| self.deadline(*trunk, true)).max().unwrap_or_default()
     }
 
     pub(crate) fn receive(&mut self, io: &mut Io<'_>, ingress: Ingress, frame: Frame) {
@@ -232,7 +250,8 @@ impl Workers {
                         self.on_standby.insert((frame.vlan, frame.source), io.own);
                     }
                 }
-                let bytes = frame.to_bytes(Some(self.vids[frame.vlan]));
+                let vid = self.vids[frame.vlan];
+                let bytes = || frame.to_bytes(Some(vid));
                 self.copy(image, FrameOutcome::Standby(TRUNK), BridgePortRef::NONE, bytes);
                 None
             }
@@ -244,13 +263,13 @@ impl Workers {
         image: &Image,
         outcome: FrameOutcome,
         location: BridgePortRef,
-        bytes: Vec<u8>,
+        bytes: impl FnOnce() -> Vec<u8>,
     ) {
         if !image.tables.switchovers.is_empty() {
             self.copies.push((
                 FrameReport { outcome, image: image.epoch, missed: false },
                 location,
-                bytes,
+                bytes(),
             ));
         }
     }
@@ -289,7 +308,7 @@ impl Workers {
                     image,
                     FrameOutcome::RemoteSegment(copies),
                     BridgePortRef::new(fid, to),
-                    frame.to_bytes(None),
+                    || frame.to_bytes(None),
                 );
             }
             _ => self.send(io, inside, to),
@@ -329,12 +348,9 @@ impl Workers {
         let is_alone =
             is_tunnel(from) && is_from_host && !mark.is_flooded && frame.destination != BROADCAST;
         let copies = if is_alone { Copies::OnlyHere } else { Copies::Elsewhere };
-        self.copy(
-            image,
-            FrameOutcome::Flooded(copies),
-            BridgePortRef::new(fid, from),
-            frame.to_bytes(None),
-        );
+        self.copy(image, FrameOutcome::Flooded(copies), BridgePortRef::new(fid, from), || {
+            frame.to_bytes(None)
+        });
         let flooded = Inside { mark: Mark { is_flooded: true, ..mark }, ..inside };
         for &to in &image.tables.fids[fid.index()].flood {
             if to != from && !(by_tunnel.is_some() && is_tunnel(to)) {

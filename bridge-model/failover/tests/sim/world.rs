@@ -1,6 +1,6 @@
 //! The event loop, and hosts with drifting clocks.
 
-use std::collections::BTreeMap;
+use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -88,8 +88,10 @@ pub(crate) struct World {
     pub(crate) plan: Plan,
     pub(crate) now: u64,
     pub(crate) random: Random,
-    queue: BTreeMap<(u64, u64), SimEvent>,
-    queued: u64,
+    /// The events by time, and then in the order of scheduling. Most are due soon, so an insertion moves few.
+    queue: VecDeque<(u64, SimEvent)>,
+    /// An empty list for the outputs of the next task, which saves an allocation for each.
+    spare_outputs: Vec<Output>,
     pub(crate) hosts: Vec<Host>,
     pub(crate) clusters: Vec<Cluster>,
     /// The claims that an end host has seen, each with its VLAN.
@@ -138,8 +140,8 @@ impl World {
             plan,
             now: 0,
             random,
-            queue: BTreeMap::new(),
-            queued: 0,
+            queue: VecDeque::new(),
+            spare_outputs: Vec::new(),
             hosts,
             clusters: Vec::new(),
             trunk_claims: Vec::new(),
@@ -180,8 +182,8 @@ impl World {
     }
 
     pub(crate) fn at(&mut self, at: u64, what: SimEvent) {
-        self.queued += 1;
-        self.queue.insert((at, self.queued), what);
+        let place = self.queue.partition_point(|(other, _)| *other <= at);
+        self.queue.insert(place, (at, what));
     }
 
     pub(crate) fn soon(&mut self, least: u64, most: u64, what: SimEvent) {
@@ -199,9 +201,9 @@ impl World {
     }
 
     pub(crate) fn run_until(&mut self, end: u64) {
-        while let Some(entry) = self.queue.first_entry().filter(|entry| entry.key().0 <= end) {
-            self.now = entry.key().0;
-            match entry.remove() {
+        while let Some((at, event)) = self.queue.pop_front_if(|(at, _)| *at <= end) {
+            self.now = at;
+            match event {
                 SimEvent::Task(host, run, task) => self.run_task(host, run, task),
                 SimEvent::Start(host) => self.start(host),
                 SimEvent::Begin(fault) => self.begin(fault),
@@ -333,27 +335,30 @@ impl World {
         let around = matches!(task, Task::Tick).then(|| self.surroundings(host));
         let Host { clock, process: Some(process), .. } = &mut self.hosts[host] else { return };
         let (now, random) = (self.now, &mut self.random);
-        let mut io = Io { now, own: clock.read(now), clock: *clock, random, outputs: Vec::new() };
+        let outputs = std::mem::take(&mut self.spare_outputs);
+        let mut io = Io { now, own: clock.read(now), clock: *clock, random, outputs };
         if let Some(around) = around {
             process.tick(&mut io, &around);
             io.soon(9900, 10_100, Task::Tick);
         } else {
             process.run(&mut io, task);
         }
-        let mut outputs = Vec::new();
-        for output in std::mem::take(&mut io.outputs) {
-            match output {
+        let is_internal = |it: &Output| matches!(it, Output::ToMember(_) | Output::ToSibling(..));
+        while let Some(place) = io.outputs.iter().position(is_internal) {
+            match io.outputs.remove(place) {
                 Output::ToMember(event) => process.send_to_member(&mut io, event),
                 Output::ToSibling(to, message) => process.paths.send(&mut io, to, message),
-                output => outputs.push(output),
+                _ => unreachable!(),
             }
         }
         if let Some(data_plane) = process.data_plane.as_mut().filter(|_| !is_passive) {
             data_plane.wake_claims(&mut io);
         }
-        for output in outputs.into_iter().chain(io.outputs) {
+        let mut outputs = io.outputs;
+        for output in outputs.drain(..) {
             self.carry_out(host, output);
         }
+        self.spare_outputs = outputs;
         if !is_passive {
             self.record_forwarding(host);
         }
