@@ -24,7 +24,7 @@ from ..netns import LabError, wait_until
 from ..parts import IS_THOROUGH
 from ..tally import clock
 from ..writer import Writer, missing
-from .chaos_excuses import PASSING, Excuse, is_out_of_step, were_under_way
+from .chaos_excuses import MOVE_NOT_SAVED, PASSING, SAVE_SECONDS, Excuse, is_out_of_step, were_under_way
 from .chaos_faults import KINDS
 from .chaos_gaps import GapJudge, Rows
 from .chaos_migrants import Migrants
@@ -94,10 +94,12 @@ class Chaos:
         if self.migrants:
             self.migrants.forget(*tenants)
 
-    def excuse_moved_hosts(self, reason: str) -> None:
+    def prepare_power_loss(self) -> None:
+        """Afterwards the gateways know of silent hosts only what their disks say."""
         if self.migrants:
-            self.note(f"silent hosts that have moved are left out: {reason}")
+            self.note(f"silent hosts that have moved are left out: {MOVE_NOT_SAVED}")
             self.migrants.forget_moved()
+            time.sleep(max(0, self.migrants.last_appeared + SAVE_SECONDS - time.monotonic()))
 
     def forwarder(self):
         return self.rack.forwarders()[self.draw.choice(list(VIDS))]

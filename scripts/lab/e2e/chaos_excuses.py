@@ -40,6 +40,8 @@ VTEP_NOT_TOLD = Excuse("the VTEP has missed the announcements, and sends to the 
 # Silent hosts.
 
 MOVE_NOT_SAVED = "the disks may still have their old place, and no running gateway knows better"
+# A power loss comes no sooner after a new host, because the file of recent MACs follows the table by a scan.
+SAVE_SECONDS = 3
 
 # Status.
 

@@ -47,6 +47,7 @@ class Migrants:
         self._tenants = (*VIDS, *rack.ON_VTEP, *rack.ON_VTEP)
         self._hosts: list[Migrant] = []
         self._count = 0
+        self.last_appeared = 0.0
         self._moving: threading.Thread | None = None
         self._sockets = {}
         with inside(rack.stations):
@@ -70,6 +71,7 @@ class Migrants:
         host = Migrant(f"52:54:00:02:{self._count >> 8:02x}:{self._count & 0xFF:02x}", tenant, device)
         self._send(tenant, device, (_talker(tenant, far), host.mac), _ETHERTYPE)
         self._hosts = [*self._hosts, host][-_KEPT:]
+        self.last_appeared = time.monotonic()
         return host
 
     def migrate(self, draw: random.Random) -> Migrant | None:

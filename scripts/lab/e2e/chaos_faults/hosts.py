@@ -92,7 +92,7 @@ def just_after_a_start(chaos):
 @fault(1)
 def power_loss(chaos):
     *early, late = chaos.draw.sample((*GATEWAYS, WITNESS), 3)
-    chaos.excuse_moved_hosts(excuses.MOVE_NOT_SAVED)
+    chaos.prepare_power_loss()
     chaos.note(f"all voters are killed, and {' and '.join(early)} boot")
     with chaos.excusing(excuses.NO_MAJORITY, ways_of_vms(chaos.rack)):
         for name in (*early, late):
