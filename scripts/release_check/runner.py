@@ -133,7 +133,7 @@ class Check:
 
 def _content(step: Step, tree: Tree) -> str:
     """What a result belongs to. A step on request does not cover the file that has its command."""
-    return f"{tree.digest(step.covers)} {step.command}"
+    return f"{tree.digest(step.covers, step.ignores)} {step.command}"
 
 
 def _judge(code: int, output: str) -> tuple[str, str]:

@@ -13,6 +13,8 @@ from . import covers
 from .tree import Tree
 
 _CONTROLLER_PARTS = {"evpn": "evpn_lease evpn_mlag evpn_restart", "ovn": "ovn_lease ovn_mlag"}
+# The two test rigs in which fresh seeds most often need a correction. It repeats only the steps that use that rig.
+_LAB, _SIMULATION = "scripts/lab", "bridge-model/failover/tests"
 
 
 class Lane(enum.IntEnum):
@@ -31,6 +33,8 @@ class Step:
     lane: Lane = Lane.REAL_TIME
     # The paths that select a step on request, and that its result belongs to. Other steps cover the whole tree.
     covers: tuple[str, ...] = ()
+    # Folders that have no part in its result.
+    ignores: tuple[str, ...] = ()
 
     @property
     def is_on_request(self) -> bool:
@@ -50,11 +54,16 @@ def releases(root: Path) -> list[Release]:
     return sorted(found, key=lambda release: [int(number) for number in release.version.split(".")], reverse=True)
 
 
+def _unused_rigs(command: str, lane: Lane) -> tuple[str, ...]:
+    uses = {_LAB: lane != Lane.COMPUTING, _SIMULATION: "./scripts/sim --failover" in command}
+    return tuple(rig for rig, is_used in uses.items() if not is_used)
+
+
 def all_steps(root: Path) -> list[Step]:
-    """The quickest to find something come first. Each content of the tree has other seeds."""
+    """The quickest to find something come first. A corrected rig meets the same seeds again, and any other change new ones."""
     fuzz_targets = subprocess.check_output([root / "scripts/fuzz", "--list"], text=True).split()
     versions = [release.version for release in releases(root)]
-    seed = int(Tree(root).digest()[:8], 16) % 1_000_000
+    seed = int(Tree(root).digest(ignored=(_LAB, _SIMULATION))[:8], 16) % 1_000_000
     in_real_time = {
         **({"compat": "./scripts/soak compat"} if os.environ.get("SLUICE_COMPAT") else {}),
         "chaos/lease": f"./scripts/soak chaos {seed} 50",
@@ -81,5 +90,5 @@ def all_steps(root: Path) -> list[Step]:
         **{f"appliance/{part}": covers.appliance(root, part) for part in APPLIANCE_PARTS if part != "install"},
         **{f"fuzz/{target}": covers.fuzz(root, target) for target in fuzz_targets}}
     lanes = {Lane.REAL_TIME: in_real_time, Lane.EMULATED: emulated, Lane.COMPUTING: computing}
-    return [Step(name, command, lane, on_request.get(name, ()))
+    return [Step(name, command, lane, on_request.get(name, ()), _unused_rigs(command, lane))
             for lane, commands in lanes.items() for name, command in commands.items()]

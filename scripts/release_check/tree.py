@@ -26,12 +26,14 @@ class Tree:
         names = git(root, "ls-files", "-z", "--cached", "--others", "--exclude-standard").split("\0")
         self._files = {name: (root / name).read_bytes() for name in sorted(names) if _is_code(name) and (root / name).is_file()}
 
-    def digest(self, paths: Sequence[str] = ()) -> str:
-        """Of what these paths cover, or without paths of every file."""
+    def digest(self, paths: Sequence[str] = (), ignored: Sequence[str] = ()) -> str:
+        """Of what these paths cover, or without paths of every file, less the ignored folders."""
         files = {name: _without_version(name, self._files[name]) for name in self.covered(paths)} if paths else self._files
         digest = hashlib.sha256()
+        prefixes = tuple(f"{folder}/" for folder in ignored)
         for name, content in files.items():
-            digest.update(name.encode() + hashlib.sha256(content).digest())
+            if not name.startswith(prefixes):
+                digest.update(name.encode() + hashlib.sha256(content).digest())
         return digest.hexdigest()
 
     def covered(self, paths: Sequence[str]) -> list[str]:

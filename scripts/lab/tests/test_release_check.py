@@ -105,6 +105,12 @@ class ReleaseCheckTest(unittest.TestCase):
             self.assertIn("other tree: passed", self.check(steps, [], "0 passed, 0 failed, 1 not run", "--table"))
             self.check(steps, ["a"], "1 passed, 0 failed")
 
+    def test_a_change_in_an_ignored_folder_keeps_a_result(self):
+        steps = [("a", _PASS, 0, (), ("wire",)), ("b", _PASS)]
+        self.check(steps, ["a", "b"], "2 passed, 0 failed")
+        self.write("wire/lib.rs", "2")
+        self.check(steps, ["b"], "2 passed, 0 failed")
+
     def test_a_step_does_not_count_if_the_tree_was_edited_meanwhile(self):
         steps = [("a", "echo 2 >code.rs")]
         self.check(steps, ["a"], "0 passed, 0 failed, 1 not run")

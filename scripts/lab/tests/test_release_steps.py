@@ -76,6 +76,20 @@ class SmallTreeTest(unittest.TestCase):
         self.assertEqual(first, again)
         self.assertNotEqual(first, all_steps(self.root))
 
+    def test_a_corrected_rig_keeps_the_seeds_and_repeats_only_its_own_steps(self):
+        def contents():
+            tree = Tree(self.root)
+            return {step.name: (step.command, tree.digest(step.covers, step.ignores)) for step in all_steps(self.root)
+                    if step.name in ("chaos/lease", "appliance/install", "failover/1", "bugs/failover", "raft")}
+        for file, repeated in (("bridge-model/failover/tests/sim/rare.rs", ["failover/1", "bugs/failover"]),
+                               ("scripts/lab/e2e/chaos.py", ["chaos/lease", "appliance/install"])):
+            before = contents()
+            (self.root / file).parent.mkdir(parents=True)
+            (self.root / file).write_text("2")
+            after = contents()
+            self.assertEqual([name for name in after if after[name] != before[name]], repeated)
+            self.assertEqual([command for command, _ in after.values()], [command for command, _ in before.values()])
+
 
 class ThisTreeTest(unittest.TestCase):
     @classmethod
