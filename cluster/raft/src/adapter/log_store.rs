@@ -9,11 +9,14 @@ use std::io;
 use std::ops::RangeBounds;
 
 use openraft::storage::{LogFlushed, RaftLogStorage};
-use openraft::{EntryPayload, LogState, OptionalSend, RaftLogReader, StorageError, StorageIOError};
+use openraft::{
+    EntryPayload, LogIdOptionExt as _, LogState, OptionalSend, RaftLogReader, StorageError,
+    StorageIOError,
+};
 
 use crate::store::{Store, StoreError};
 use crate::types::TypeConfig;
-use crate::types::convert::{Entry, LogId, Vote};
+use crate::types::convert::{Entry, LogId, Membership, Vote};
 
 /// One member's log. Clones refer to the same log.
 #[derive(Clone, Debug)]
@@ -32,6 +35,36 @@ impl LogStore {
         matches!(entry.payload, EntryPayload::Normal(_))
             && self.store.identity().is_some_and(|own| own.node.0 == leader.node_id)
             && matches!(self.store.vote(), Ok(Some(vote)) if vote.leader_id == leader)
+    }
+
+    /// The last entry that the store proves to be committed, which openraft applies at start-up.
+    ///
+    /// A crash can lose the newest commit index, and the election that restores it needs a writable
+    /// disk. But a sole voter is its own majority, so each entry on its disk is committed, up to the
+    /// first membership with another voter.
+    fn last_committed(&self) -> Result<Option<LogId>, StoreError> {
+        let is_sole_voter = |membership: &Membership| {
+            self.store.identity().is_some_and(|own| membership.voter_ids().eq([own.node.0]))
+        };
+        let snapshot = self.store.snapshot()?;
+        let covered = snapshot.as_ref().and_then(|snapshot| snapshot.last);
+        let mut is_alone =
+            snapshot.is_some_and(|snapshot| is_sole_voter(snapshot.membership.membership()));
+        let mut committed = self.store.committed()?;
+        for entry in self.store.entries(covered.next_index()..)? {
+            // No membership precedes the first entry of a log.
+            let was_alone = is_alone || entry.log_id.index == 0;
+            if let EntryPayload::Membership(membership) = &entry.payload {
+                is_alone = is_sole_voter(membership);
+            }
+            if entry.log_id.index >= committed.next_index() {
+                if !(was_alone && is_alone) {
+                    break;
+                }
+                committed = Some(entry.log_id);
+            }
+        }
+        Ok(committed)
     }
 }
 
@@ -118,7 +151,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, StorageError<u64>> {
-        self.store.committed().map_err(|why| read_error(&why))
+        self.last_committed().map_err(|why| read_error(&why))
     }
 
     async fn append<I>(

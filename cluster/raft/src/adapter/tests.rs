@@ -1,22 +1,23 @@
 //! openraft's storage test suite, and state machine tests that it lacks.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
 use bridge_model::replicated::{
     Action, Answer, Author, ClusterId, Command, Member, MemberRole, NodeId, WallTime,
 };
-use openraft::storage::RaftStateMachine;
+use openraft::storage::{RaftLogStorage as _, RaftStateMachine};
 use openraft::testing::{StoreBuilder, Suite};
 use openraft::{CommittedLeaderId, EntryPayload, RaftSnapshotBuilder, StorageError};
 
 use super::log_store::LogStore;
 use super::state_machine::StateMachine;
 use crate::store::sim_disk::SimDisk;
-use crate::store::{Execution, Store};
-use crate::types::convert::{Entry, LogId};
+use crate::store::{Execution, Identity, Store};
+use crate::types::convert::{Entry, LogId, Membership};
 use crate::types::entry::{entry_from_proto, entry_to_proto};
-use crate::types::{Payload, TypeConfig};
+use crate::types::{Payload, Peer, TypeConfig};
 
 struct InMemory;
 
@@ -78,6 +79,48 @@ fn found(index: u64) -> Entry {
 
 fn begin(index: u64) -> Entry {
     command(index, Action::Begin(NodeId(1)))
+}
+
+/// A membership of the members 1 to 3 with these sets of voters.
+fn voters(index: u64, sets: &[&[u64]]) -> Entry {
+    let sets: Vec<BTreeSet<u64>> = sets.iter().map(|set| set.iter().copied().collect()).collect();
+    let peer = |id: u64| (id, Peer { address: String::new(), name: format!("gw{id}") });
+    let peers: BTreeMap<u64, Peer> = (1..=3).map(peer).collect();
+    Entry { payload: EntryPayload::Membership(Membership::new(sets, peers)), ..begin(index) }
+}
+
+#[tokio::test]
+async fn entries_count_as_committed_at_start_only_while_this_member_is_the_sole_voter() {
+    // Member 1 has `log`, a snapshot of its first `covered` entries, and the commit index `stored`.
+    let check = async |log: &[Entry], covered: usize, stored: Option<u64>| {
+        let store = open(&SimDisk::new());
+        store.set_identity(Identity { cluster: ClusterId([7; 16]), node: NodeId(1) }).unwrap();
+        store.append(log.to_vec(), drop).unwrap();
+        store.save_committed(stored.map(|index| begin(index).log_id)).unwrap();
+        if let Some(last) = log[..covered].last() {
+            let mut machine = StateMachine::new(store.clone()).unwrap();
+            machine.apply(log[..covered].to_vec()).await.unwrap();
+            machine.get_snapshot_builder().await.build_snapshot().await.unwrap();
+            store.purge(last.log_id).unwrap();
+        }
+        LogStore::new(store).read_committed().await.unwrap().map(|id| id.index)
+    };
+    let steady = |set: &[u64]| [voters(0, &[set]), found(1), begin(2), begin(3)];
+    let joint: &[&[u64]] = &[&[1], &[1, 2, 3]];
+    let grows = [voters(0, &[&[1]]), found(1), voters(2, joint), begin(3)];
+    let shrinks = [voters(0, joint), found(1), voters(2, &[&[1]]), begin(3)];
+
+    assert_eq!(check(&[], 0, None).await, None);
+    assert_eq!(check(&steady(&[1]), 0, None).await, Some(3));
+    assert_eq!(check(&steady(&[1]), 0, Some(1)).await, Some(3));
+    assert_eq!(check(&steady(&[1]), 2, Some(0)).await, Some(3));
+    assert_eq!(check(&steady(&[2]), 0, None).await, None);
+    assert_eq!(check(&steady(&[2]), 0, Some(1)).await, Some(1));
+    assert_eq!(check(&steady(&[1, 2, 3]), 2, Some(2)).await, Some(2));
+    assert_eq!(check(&grows, 0, Some(0)).await, Some(1));
+    assert_eq!(check(&grows, 0, Some(2)).await, Some(2));
+    assert_eq!(check(&shrinks, 0, Some(1)).await, Some(1));
+    assert_eq!(check(&shrinks, 0, Some(2)).await, Some(3));
 }
 
 #[test]

@@ -43,6 +43,29 @@ async fn single_member_leads_and_keeps_state_across_restart() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn killed_sole_voter_has_its_last_change_although_its_disk_is_full() {
+    let mut lab = Lab::new().await;
+    let acknowledged = lab.write(new_bridge("red")).await.unwrap().index;
+    lab.kill(1).await;
+    let store = lab.open_store(1);
+    assert!(store.committed().unwrap().unwrap().index < acknowledged, "the commit index is lost");
+    lab.disks[&1].set_full(true);
+
+    lab.start_node_on(store, 1, None).await;
+
+    lab.wait_until("its vote fails", |lab| lab.nodes[&1].status().stopped).await;
+    assert_eq!(lab.nodes[&1].state().revision.0, acknowledged);
+    assert!(has_bridge(&lab.nodes[&1], "red"));
+
+    lab.kill(1).await;
+    lab.disks[&1].set_full(false);
+    lab.start_node(1, None).await;
+    lab.write(new_bridge("blue")).await.unwrap();
+    assert!(has_bridge(&lab.nodes[&1], "red"));
+    lab.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn voter_count_grows_from_one_to_three_skipping_two() {
     let mut lab = Lab::new().await;
     let second = lab.join(MemberRole::Gateway).await;

@@ -192,8 +192,16 @@ impl Lab {
     }
 
     pub(super) async fn start_node(&mut self, id: u64, found: Option<Member>) {
+        let store = self.open_store(id);
+        self.start_node_on(store, id, found).await;
+    }
+
+    pub(super) fn open_store(&mut self, id: u64) -> Store {
         let disk = self.disks.entry(id).or_default();
-        let store = Store::open_on(disk.attach(), Path::new("simulated"), self.execution).unwrap();
+        Store::open_on(disk.attach(), Path::new("simulated"), self.execution).unwrap()
+    }
+
+    pub(super) async fn start_node_on(&mut self, store: Store, id: u64, found: Option<Member>) {
         let (begin, ahead) = (self.begin, Arc::clone(&self.ahead));
         let options = NodeOptions {
             store,
