@@ -36,12 +36,13 @@ use crate::api::local_host::{Local, read_site};
 use crate::api::newest_state::is_newest;
 use crate::control::{ControlHandle, ReportedRevision, SiteSource};
 use crate::drivers::failover::LeaseKeeper;
-use crate::drivers::site_store::way_of_first_file;
+use crate::drivers::site_store::{Fingerprint, way_of_first_file};
 use crate::state::{ClusterView, Shared};
 
 /// Interval at which the cluster view is refreshed.
 const TICK: Duration = Duration::from_millis(500);
-/// Ticks to wait before retrying a revision that failed to install, in case its cause has been fixed.
+/// Ticks to wait before retrying a revision that failed to install or an edit that the store did not take, in case the
+/// cause has been fixed.
 const RETRY_TICKS: u32 = 10;
 
 /// Report age at which a member counts as silent if its heartbeats are missing too. With heartbeats, the limit is
@@ -53,6 +54,12 @@ const HEARTBEAT_SILENCE: Duration = Duration::from_secs(2);
 enum Occasion {
     Change,
     Tick,
+}
+
+/// An offline edit that the store could not take.
+struct UnstoredEdit {
+    file: Fingerprint,
+    why: String,
 }
 
 /// The task that installs committed revisions and reports this host's state to the cluster.
@@ -68,7 +75,9 @@ pub struct Agent {
     pub leases: Arc<LeaseKeeper>,
     /// Whether the site file has been checked for offline edits unknown to the cluster.
     pub file_is_copy: bool,
-    /// Ticks until the newest revision is retried; `None` if it is in force.
+    /// The content of the site file, while its offline edit waits for the store.
+    pub unstored_file: Option<Fingerprint>,
+    /// Ticks until the newest revision and an unstored edit are retried; `None` if nothing waits.
     pub retry_in: Option<u32>,
     /// Time since which this host has needed a lease and had none.
     pub unleased_since: Option<Duration>,
@@ -156,6 +165,12 @@ fn drained(state: &Replicated, now: WallTime) -> Vec<(Name, String, Duration)> {
     drained.collect()
 }
 
+/// Whether a proposal that failed for this reason may succeed later as it is.
+const fn is_fault_of_store(reason: ErrorReason) -> bool {
+    matches!(reason, ErrorReason::StorageFull | ErrorReason::OutcomeUnknown)
+        || reason.retry_delay().is_some()
+}
+
 impl Agent {
     /// Follows the cluster until dropped. Signals `first` once the first revision is installed.
     pub async fn run(mut self, first: oneshot::Sender<()>) {
@@ -173,11 +188,7 @@ impl Agent {
                     if changed.is_err() {
                         return;
                     }
-                    let mut newest = Arc::clone(&state.borrow_and_update());
-                    // A single host confirms its last log entries itself, so it need not start with an outdated site.
-                    if first.is_some() && newest.members.iter().count() == 1 {
-                        newest = self.cluster.read().await.unwrap_or(newest);
-                    }
+                    let newest = Arc::clone(&state.borrow_and_update());
                     is_started = self.follow(&newest).await;
                     self.report(&programmed, Occasion::Change);
                 }
@@ -212,23 +223,20 @@ impl Agent {
         let names = state.members.iter().map(|member| (member.id, member.name.clone()));
         self.leases.handle(Event::Site(names.collect(), state.assignments.clone()));
         self.resign_if_unfit(state);
-        // After a crash the store does not know that its last entries are committed. Until a leader confirms them, keep
+        // After a crash only a sole voter knows that its last entries are committed. Until a leader confirms them, keep
         // running the site file, which is a copy of the last committed revision.
         if state.revision < self.shared.site().revision && !is_newest(&self.cluster, state).await {
             self.retry_in = Some(0);
             return true;
         }
-        if !self.file_is_copy {
-            self.file_is_copy = true;
-            if self.propose_offline_edit(state).await {
-                // The resulting revision arrives as the next state.
-                return true;
-            }
+        if self.load_offline_edit(state).await {
+            // The resulting revision arrives as the next state.
+            return true;
         }
         let text = self.local.text_of(&state.topology);
         let done = self.control.install(Arc::clone(state), text).await;
         self.retry_in = match done {
-            Ok(()) => None,
+            Ok(()) => self.unstored_file.map(|_| RETRY_TICKS),
             // The control thread's queue is full: retry on the next tick.
             Err(failure) if failure.reason == ErrorReason::Stopping => Some(0),
             Err(_) => Some(RETRY_TICKS),
@@ -248,10 +256,31 @@ impl Agent {
         }
     }
 
+    /// Proposes an offline edit at the start, and again for as long as the store cannot take it. A file that changes
+    /// meanwhile needs a reload, because its author may not have finished. Returns true if the site changed.
+    async fn load_offline_edit(&mut self, state: &Arc<Replicated>) -> bool {
+        if self.file_is_copy && self.unstored_file.is_none() {
+            return false;
+        }
+        self.file_is_copy = true;
+        let is_unchanged =
+            |file| self.local.files().read().is_ok_and(|text| Fingerprint::of(&text) == file);
+        let outcome = if self.unstored_file.is_none_or(is_unchanged) {
+            self.propose_offline_edit(state).await
+        } else {
+            Ok(false)
+        };
+        let is_changed = matches!(outcome, Ok(true));
+        let (file, why) = outcome.err().map(|UnstoredEdit { file, why }| (file, why)).unzip();
+        self.unstored_file = file;
+        self.shared.observed.lock().edit_store_error = why;
+        is_changed
+    }
+
     /// Handles a site file that was edited while this host was down. A single host proposes the edit. In a larger
     /// cluster the other members may have newer revisions, so the edit waits for an explicit load. Returns true if the
-    /// site changed.
-    async fn propose_offline_edit(&self, state: &Arc<Replicated>) -> bool {
+    /// site changed, and an error if the edit has to be proposed again.
+    async fn propose_offline_edit(&self, state: &Arc<Replicated>) -> Result<bool, UnstoredEdit> {
         let is_alone = state.members.iter().count() <= 1;
         let checked = read_site(self.local.files(), state).and_then(|(unowned, text)| {
             let (_, owned) = state.topology.split(None);
@@ -263,19 +292,20 @@ impl Agent {
         });
         let (unowned, site, text) = match checked {
             Ok(read) => read,
-            Err(failure) if failure.reason == ErrorReason::SiteFileMissing => return false,
+            Err(failure) if failure.reason == ErrorReason::SiteFileMissing => return Ok(false),
             Err(failure) => {
                 self.control.file_refused(failure.message);
-                return false;
+                return Ok(false);
             }
         };
+        let file = Fingerprint::of(&text);
         let is_same = site == *state.topology;
         // Even a file that changes nothing is an edit if it lacks the objects that have owners.
         if is_alone && !is_same || is_same && site.has_owners() {
             self.local.expect_site(&site, SiteSource::File(text.into()));
         }
         if !is_alone || is_same {
-            return false;
+            return Ok(false);
         }
         // The edit's base revision is unknown. Assume the last copy written, so that later revisions are not undone.
         let preconditions = Preconditions {
@@ -286,10 +316,13 @@ impl Agent {
         let change = Change { edits, preconditions, confirm_timeout: None };
         let author = Author::new(Author::SITE_FILE, self.shared.host.name.as_str());
         match self.cluster.propose(Action::Change(change), author, None).await {
-            Ok(_) => true,
+            Ok(_) => Ok(true),
+            Err(failure) if is_fault_of_store(failure.reason) => {
+                Err(UnstoredEdit { file, why: failure.message })
+            }
             Err(failure) => {
                 self.control.file_refused(failure.message);
-                false
+                Ok(false)
             }
         }
     }

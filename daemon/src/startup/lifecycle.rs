@@ -174,6 +174,7 @@ fn follow(
         leases: Arc::clone(&engine.leases),
         local: Arc::clone(local),
         file_is_copy: engine.file_is_copy,
+        unstored_file: None,
         retry_in: None,
         unleased_since: None,
         members: BTreeMap::new(),

@@ -127,6 +127,8 @@ pub enum FileState {
 pub struct Observed {
     /// The state of the site file relative to the running site.
     pub file: FileState,
+    /// The error, while the store cannot take an edit of the site file that was made before the start.
+    pub edit_store_error: Option<String>,
     /// The error, if the running site could not be written to the site file.
     pub state_error: Option<String>,
     /// The cluster's newest revision and the reason, if it cannot run in full on this host.

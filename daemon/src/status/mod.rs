@@ -180,10 +180,7 @@ fn file(shared: &Shared, observed: &Observed, list: &mut Vec<Condition>) {
             let message = format!("{path} does not exist");
             list.push(Condition::new(Reason::SiteFileMissing, HOST, message));
         }
-        FileState::Edited => {
-            let message = format!("{path} was edited and not loaded");
-            list.push(Condition::new(Reason::SiteFileEdited, HOST, message));
-        }
+        FileState::Edited => list.push(edited(path, observed.edit_store_error.as_deref())),
         FileState::Refused(why) => {
             list.push(Condition::new(Reason::SiteRefused, HOST, why.clone()));
         }
@@ -191,6 +188,18 @@ fn file(shared: &Shared, observed: &Observed, list: &mut Vec<Condition>) {
     if let Some(error) = &observed.state_error {
         list.push(Condition::new(Reason::StateNotWritable, HOST, error.clone()));
     }
+}
+
+fn edited(path: &str, store_error: Option<&str>) -> Condition {
+    let Some(why) = store_error else {
+        let message = format!("{path} was edited and not loaded");
+        return Condition::new(Reason::SiteFileEdited, HOST, message);
+    };
+    let message = format!("{path} was edited, and the store cannot take the edit yet: {why}");
+    let remedy = "Free space for the `state` folder or make it writable; sluiced then loads the \
+                  file by itself. To discard the edit, delete the file: sluiced writes it again.";
+    let remedy = Some(remedy.to_owned());
+    Condition { remedy, ..Condition::new(Reason::SiteFileEdited, HOST, message) }
 }
 
 fn link_watchdog(observed: &Observed) -> Option<Condition> {

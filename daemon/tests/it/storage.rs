@@ -113,6 +113,71 @@ fn on_disks(name: &str, bytes: u32) -> (Gateway, std::path::PathBuf) {
     (gateway, disk)
 }
 
+/// Leaves less than the reserve free, and returns the file that takes the rest. With no space at all, a background
+/// flush could close the store before a change arrives.
+fn fill_into_reserve(disk: &std::path::Path) -> std::path::PathBuf {
+    let space = statvfs(disk).unwrap();
+    let free = usize::try_from(space.blocks_available() * space.fragment_size()).unwrap();
+    let ballast = disk.join("ballast");
+    fs::write(&ballast, vec![0; free - (4 << 20)]).unwrap();
+    ballast
+}
+
+/// Restarts a gateway with an edited site file and a full state disk. Also returns the file that fills the disk.
+fn start_with_unstored_edit() -> (Gateway, Client, std::path::PathBuf) {
+    let (mut gateway, disk) = on_disks("state", STATE_BYTES);
+    apply(&gateway.start(), "bridges: [{name: db, vni: 7}]").unwrap();
+    gateway.signal(Signal::SIGTERM);
+    gateway.wait();
+    edit_site(&gateway, "vni: 7", "vni: 8");
+    let ballast = fill_into_reserve(&disk);
+
+    let client = gateway.start();
+
+    assert_eq!(condition(&client, "SITE_REFUSED"), None);
+    let conditions = client.status().conditions;
+    let edited = conditions.iter().find(|c| c.reason == "SITE_FILE_EDITED").unwrap();
+    assert!(edited.message.contains("nearly full"), "{}", edited.message);
+    assert!(edited.remedy.contains("by itself"), "{}", edited.remedy);
+    (gateway, client, ballast)
+}
+
+fn edit_site(gateway: &Gateway, from: &str, to: &str) {
+    let text = fs::read_to_string(gateway.site()).unwrap();
+    assert!(text.contains(from), "{text}");
+    fs::write(gateway.site(), text.replace(from, to)).unwrap();
+}
+
+#[test]
+fn offline_edit_waits_for_space_and_is_then_loaded() {
+    let (gateway, client, ballast) = start_with_unstored_edit();
+    let before = client.status().revision;
+
+    fs::remove_file(ballast).unwrap();
+
+    wait_for("no condition", || client.conditions().is_empty().then_some(()));
+    assert!(client.status().revision > before);
+    assert!(fs::read_to_string(gateway.site()).unwrap().contains("vni: 8"));
+    gateway.stop();
+}
+
+#[test]
+fn offline_edit_that_is_edited_again_waits_for_a_reload() {
+    let (gateway, client, ballast) = start_with_unstored_edit();
+    let before = client.status().revision;
+
+    edit_site(&gateway, "vni: 8", "vni: 9");
+    fs::remove_file(ballast).unwrap();
+
+    wait_for("an ordinary edit", || {
+        condition(&client, "SITE_FILE_EDITED").filter(|message| message.ends_with("not loaded"))
+    });
+    assert_eq!(client.status().revision, before);
+    gateway.signal(Signal::SIGHUP);
+    wait_for("the reload", || (client.status().revision > before).then_some(()));
+    gateway.stop();
+}
+
 #[test]
 fn full_state_disk_refuses_changes_keeps_forwarding_and_recovers() {
     enter_new_namespaces();
@@ -123,11 +188,7 @@ fn full_state_disk_refuses_changes_keeps_forwarding_and_recovers() {
     let client = gateway.start();
     client.wait_forwarding(2);
     let before = client.status().revision;
-    // Less than the reserve stays free. With none, a background flush could close the store before the change arrives.
-    let space = statvfs(&disk).unwrap();
-    let free = usize::try_from(space.blocks_available() * space.fragment_size()).unwrap();
-    let ballast = disk.join("ballast");
-    fs::write(&ballast, vec![0; free - (4 << 20)]).unwrap();
+    let ballast = fill_into_reserve(&disk);
 
     let failure = apply(&client, "bridges: [{name: db, vni: 7}]").unwrap_err();
 
