@@ -34,7 +34,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::catalog::reason::DropReason;
-use bridge_model::compile::{MacLimit, PseudowireTable, ReservedAction};
+use bridge_model::compile::{MacLimit, PseudowireTable, ReservedAction, SwitchoverRole};
 use bridge_model::topology::MacPolicy;
 use bridge_model::types::{BridgePortId, Epoch, Fid, InterfaceId, SegmentId};
 use wire::tunnel::Mark;
@@ -317,6 +317,12 @@ impl Image {
     /// Returns the [MLAG ports](bridge_model::compile::FidTable::mlag_ports) of a learning domain.
     pub(crate) fn mlag_ports(&self, fid: Fid) -> &[(BridgePortId, Option<BridgePortId>)] {
         self.source.tables.fids.get(fid.index()).map_or(&[], |table| &table.mlag_ports)
+    }
+
+    /// Returns the learning domains in which this host relays as the old forwarder of a switchover.
+    pub(crate) fn handed_over_fids(&self) -> impl Iterator<Item = Fid> {
+        let switchovers = self.source.tables.switchovers.iter();
+        switchovers.filter(|table| table.role == SwitchoverRole::OldDf).map(|table| table.fid)
     }
 
     pub(crate) fn pseudowires(&self) -> &[PseudowireTable] {

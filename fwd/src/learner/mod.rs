@@ -257,6 +257,7 @@ impl Learner {
             image.fids().map(|fid| image.ageing(fid)).min().unwrap_or(Duration::MAX);
         self.limits.install(image, &changed, &self.live);
         self.flapping.install(image);
+        self.discard_handed_over(image);
         self.image = Some(Arc::clone(image));
         self.limits.update(&self.writer, image, &self.live);
         self.install_statics(statics)

@@ -9,6 +9,7 @@ use std::time::Duration;
 use bridge_model::types::{BridgePortId, Fid, IndividualMac};
 
 use super::{LearnCause, Learner, PollOutcome, is_first_hand};
+use crate::image::Image;
 use crate::mac::{EntryView, LearnEvent, Learned};
 
 /// The time after which a restored entry is removed unless it has been confirmed.
@@ -25,6 +26,8 @@ pub(super) struct Restored {
     next: Option<(Fid, u64)>,
     /// The MACs that were restored on two bridge ports.
     disputed: BTreeSet<(Fid, u64)>,
+    /// The learning domains that this host hands over in a switchover.
+    handed_over: BTreeSet<Fid>,
     has_ended: bool,
 }
 
@@ -38,7 +41,8 @@ impl Restored {
 impl Learner {
     /// Whether MACs can be restored on a bridge port now.
     pub fn can_restore(&self, fid: Fid, bridge_port: BridgePortId) -> bool {
-        self.image.as_deref().filter(|_| !self.restored.has_ended).is_some_and(|image| {
+        let is_open = !self.restored.has_ended && !self.restored.handed_over.contains(&fid);
+        self.image.as_deref().filter(|_| is_open).is_some_and(|image| {
             image.port_of(fid, bridge_port).is_some()
                 && image.policy(image.fid(fid).bridge_ports, bridge_port).learns()
         })
@@ -109,11 +113,29 @@ impl Learner {
         mac: IndividualMac,
         is_wrong: impl FnOnce(BridgePortId) -> bool,
     ) {
-        let mac = mac.get().to_u64();
-        let entry = self.writer.get(fid, mac);
-        if entry.is_some_and(|entry| self.is_unconfirmed(&entry) && is_wrong(entry.bridge_port)) {
-            self.writer.remove(fid, mac);
-            self.restored.remove(fid, mac);
+        let entry = self.writer.get(fid, mac.get().to_u64());
+        if let Some(entry) = entry.filter(|entry| is_wrong(entry.bridge_port)) {
+            self.discard(&entry);
+        }
+    }
+
+    /// Removes the unconfirmed entries of the VLANs that this host hands over. Nothing has announced these MACs, so the
+    /// switch may flood their frames to the new forwarder too, and a relayed copy would be a duplicate.
+    pub(super) fn discard_handed_over(&mut self, image: &Image) {
+        self.restored.handed_over = image.handed_over_fids().collect();
+        let Restored { entries, handed_over, .. } = &self.restored;
+        let keys = handed_over.iter().flat_map(|fid| entries.range((*fid, 0)..=(*fid, u64::MAX)));
+        let found: Vec<_> =
+            keys.filter_map(|((fid, mac), _)| self.writer.get(*fid, *mac)).collect();
+        for entry in found {
+            self.discard(&entry);
+        }
+    }
+
+    fn discard(&mut self, entry: &EntryView) {
+        if self.is_unconfirmed(entry) {
+            self.writer.remove(entry.fid, entry.mac);
+            self.restored.remove(entry.fid, entry.mac);
         }
     }
 

@@ -35,6 +35,7 @@ mod rules;
 mod scale;
 mod seeds;
 mod standby_trunk;
+mod switchover;
 mod takeover_monitor;
 mod transit;
 mod tunnels;
