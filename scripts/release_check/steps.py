@@ -15,6 +15,8 @@ from .tree import Tree
 _CONTROLLER_PARTS = {"evpn": "evpn_lease evpn_mlag evpn_restart", "ovn": "ovn_lease ovn_mlag"}
 # The two test rigs in which fresh seeds most often need a correction. It repeats only the steps that use that rig.
 _LAB, _SIMULATION = "scripts/lab", "bridge-model/failover/tests"
+# The fail-over simulation builds no crate outside this folder, by the dependency rule.
+_MODEL = "bridge-model"
 
 
 class Lane(enum.IntEnum):
@@ -54,16 +56,18 @@ def releases(root: Path) -> list[Release]:
     return sorted(found, key=lambda release: [int(number) for number in release.version.split(".")], reverse=True)
 
 
-def _unused_rigs(command: str, lane: Lane) -> tuple[str, ...]:
-    uses = {_LAB: lane != Lane.COMPUTING, _SIMULATION: "./scripts/sim --failover" in command}
-    return tuple(rig for rig, is_used in uses.items() if not is_used)
+def _seed(tree: Tree, *ignored: str) -> int:
+    """A corrected rig meets the same seeds again, and changed code meets new ones."""
+    return int(tree.digest(ignored=(_LAB, _SIMULATION, *ignored))[:8], 16) % 1_000_000
 
 
 def all_steps(root: Path) -> list[Step]:
-    """The quickest to find something come first. A corrected rig meets the same seeds again, and any other change new ones."""
+    """The quickest to find something come first."""
     fuzz_targets = subprocess.check_output([root / "scripts/fuzz", "--list"], text=True).split()
     versions = [release.version for release in releases(root)]
-    seed = int(Tree(root).digest(ignored=(_LAB, _SIMULATION))[:8], 16) % 1_000_000
+    other_crates = sorted({manifest.parent.name for manifest in root.glob("*/Cargo.toml")} - {_MODEL})
+    tree = Tree(root)
+    seed, model_seed = _seed(tree), _seed(tree, *other_crates)
     in_real_time = {
         **({"compat": "./scripts/soak compat"} if os.environ.get("SLUICE_COMPAT") else {}),
         "chaos/lease": f"./scripts/soak chaos {seed} 50",
@@ -77,7 +81,7 @@ def all_steps(root: Path) -> list[Step]:
         "appliance/vm": "./scripts/soak appliance vm"}
     emulated = {f"appliance/{part}": f"./scripts/soak appliance {part}" for part in APPLIANCE_PARTS if part != "vm"}
     computing = {
-        **{f"failover/{at + 1}": f"./scripts/sim --failover --from {seed + 50 * at} --seeds 50" for at in range(3)},
+        **{f"failover/{at + 1}": f"./scripts/sim --failover --from {model_seed + 50 * at} --seeds 50" for at in range(3)},
         "raft": f"./scripts/sim --from {seed} --seeds 250",
         "oracle": "./scripts/soak oracle",
         "bugs/raft": "./scripts/sim --bugs",
@@ -90,5 +94,10 @@ def all_steps(root: Path) -> list[Step]:
         **{f"appliance/{part}": covers.appliance(root, part) for part in APPLIANCE_PARTS if part != "install"},
         **{f"fuzz/{target}": covers.fuzz(root, target) for target in fuzz_targets}}
     lanes = {Lane.REAL_TIME: in_real_time, Lane.EMULATED: emulated, Lane.COMPUTING: computing}
-    return [Step(name, command, lane, on_request.get(name, ()), _unused_rigs(command, lane))
+
+    def ignored(command: str, lane: Lane) -> tuple[str, ...]:
+        if "./scripts/sim --failover" in command:
+            return _LAB, *other_crates
+        return (_LAB, _SIMULATION) if lane == Lane.COMPUTING else (_SIMULATION,)
+    return [Step(name, command, lane, on_request.get(name, ()), ignored(command, lane))
             for lane, commands in lanes.items() for name, command in commands.items()]

@@ -90,6 +90,18 @@ class SmallTreeTest(unittest.TestCase):
             self.assertEqual([name for name in after if after[name] != before[name]], repeated)
             self.assertEqual([command for command, _ in after.values()], [command for command, _ in before.values()])
 
+    def test_only_the_crates_of_the_model_repeat_the_fail_over_simulation(self):
+        def content():
+            [step] = [step for step in all_steps(self.root) if step.name == "failover/1"]
+            return step.command, Tree(self.root).digest(step.covers, step.ignores)
+        (self.root / "model").rename(self.root / "bridge-model")
+        (self.root / "Cargo.toml").write_text(_SMALL_TREE["Cargo.toml"].replace('path = "model', 'path = "bridge-model'))
+        before = content()
+        (self.root / "store/src/lib.rs").write_text("2")
+        self.assertEqual(content(), before)
+        (self.root / "bridge-model/src/lib.rs").write_text("2")
+        self.assertTrue(all(new != old for new, old in zip(content(), before, strict=True)))
+
 
 class ThisTreeTest(unittest.TestCase):
     @classmethod
