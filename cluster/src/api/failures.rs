@@ -30,7 +30,7 @@ pub fn not_found(object: &str) -> Failure {
 }
 
 /// Returns the failure for a site file that was edited from revision `began`, when the site has changed since.
-pub(super) fn stale_site_file(began: Revision) -> Failure {
+pub fn stale_site_file(began: Revision) -> Failure {
     Failure::new(
         ErrorReason::RevisionMismatch,
         format!(

@@ -58,7 +58,7 @@ pub(crate) use conditions::condition;
 pub use config::{
     Admitted, ConfigService, Replacing, StreamPermit, objected, read_whole, truncated,
 };
-pub use failures::{not_found, site as site_mistakes};
+pub use failures::{not_found, site as site_mistakes, stale_site_file};
 pub use health::{MemberRefusal, health};
 pub use page::page;
 pub use relay::{ReadTarget, Relay};

@@ -299,6 +299,7 @@ impl Agent {
             }
         };
         let file = Fingerprint::of(&text);
+        let base = self.local.files().base_of(&text);
         let is_same = site == *state.topology;
         // Even a file that changes nothing is an edit if it lacks the objects that have owners.
         if is_alone && !is_same || is_same && site.has_owners() {
@@ -307,24 +308,25 @@ impl Agent {
         if !is_alone || is_same {
             return Ok(false);
         }
-        // The edit's base revision is unknown. Assume the last copy written, so that later revisions are not undone.
-        let preconditions = Preconditions {
-            revision: self.local.files().last_revision(),
-            ..Preconditions::default()
-        };
+        let preconditions = Preconditions { revision: base, ..Preconditions::default() };
         let edits = vec![Edit::Replace(Box::new(unowned))];
         let change = Change { edits, preconditions, confirm_timeout: None };
         let author = Author::new(Author::SITE_FILE, self.shared.host.name.as_str());
-        match self.cluster.propose(Action::Change(change), author, None).await {
-            Ok(_) => Ok(true),
-            Err(failure) if is_fault_of_store(failure.reason) => {
-                Err(UnstoredEdit { file, why: failure.message })
+        let Err(failure) = self.cluster.propose(Action::Change(change), author, None).await else {
+            return Ok(true);
+        };
+        match (failure.reason, base) {
+            (reason, _) if is_fault_of_store(reason) => {
+                return Err(UnstoredEdit { file, why: failure.message });
             }
-            Err(failure) => {
-                self.control.file_refused(failure.message);
-                Ok(false)
+            // The file is not at fault, so it stays an edit that waits for a reload.
+            (ErrorReason::TrialPending, _) => {}
+            (ErrorReason::RevisionMismatch, Some(base)) => {
+                self.control.file_refused(cluster::api::stale_site_file(base).message);
             }
+            _ => self.control.file_refused(failure.message),
         }
+        Ok(false)
     }
 
     /// Reports this host's programmed revision and forwarding state to the cluster.

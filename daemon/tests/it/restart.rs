@@ -1,6 +1,7 @@
 //! Tests of the state that survives a crash or a clean restart.
 
 use std::fs;
+use std::time::Duration;
 
 use nix::sys::signal::Signal;
 use proto::v1;
@@ -165,6 +166,50 @@ fn single_host_applies_a_site_file_edited_while_stopped() {
     assert_eq!(fs::read_to_string(gateway.site()).unwrap(), edited, "with the author's words");
     let conditions = client.conditions();
     assert!(!conditions.iter().any(|(reason, _)| reason.starts_with("SITE")), "{conditions:?}");
+    gateway.stop();
+}
+
+fn site_conditions(client: &Client) -> Vec<(String, String)> {
+    let conditions = client.status().conditions.into_iter();
+    conditions.filter(|c| c.reason.starts_with("SITE")).map(|c| (c.reason, c.message)).collect()
+}
+
+/// A crash right before the new copy's rename leaves the same files.
+#[test]
+fn offline_edit_of_an_outdated_copy_undoes_no_change() {
+    let (mut gateway, client) = idle();
+    apply(&client, "bridges: [{name: first}]", "");
+    let outdated = fs::read_to_string(gateway.site()).unwrap();
+    let last = apply(&client, "bridges: [{name: second}]", "").revision;
+    kill(&mut gateway);
+    fs::write(gateway.site(), outdated.replace("name: first", "name: edited")).unwrap();
+
+    let client = gateway.start();
+
+    let (reason, message) = wait_for("the refusal", || site_conditions(&client).pop());
+    assert_eq!(reason, "SITE_REFUSED");
+    assert!(message.contains("redo the edit"), "{message}");
+    assert_eq!(client.status().revision, last);
+    gateway.stop();
+}
+
+#[test]
+fn offline_edit_beside_an_unconfirmed_change_waits_for_a_reload() {
+    let (mut gateway, client) = idle();
+    let request = v1::ApplyRequest {
+        document: "bridges: [{name: trial}]".to_owned(),
+        confirm_timeout: Some(Duration::from_secs(600).try_into().unwrap()),
+        ..Default::default()
+    };
+    client.apply(request).unwrap();
+    kill(&mut gateway);
+    let text = fs::read_to_string(gateway.site()).unwrap();
+    fs::write(gateway.site(), text.replace("name: trial", "name: edited")).unwrap();
+
+    let client = gateway.start();
+
+    let (reason, _) = wait_for("the edit", || site_conditions(&client).pop());
+    assert_eq!(reason, "SITE_FILE_EDITED");
     gateway.stop();
 }
 

@@ -103,6 +103,22 @@ fn read_only_site_file_does_not_block_changes() {
     gateway.stop();
 }
 
+#[test]
+fn deleted_site_file_that_cannot_be_rewritten_is_reported_only_as_unwritable() {
+    let (mut gateway, disk) = on_disks("conf", 64 * 1024);
+    apply(&gateway.start(), "bridges: [{name: db, vni: 7}]").unwrap();
+    gateway.signal(Signal::SIGTERM);
+    gateway.wait();
+    fs::remove_file(gateway.site()).unwrap();
+    remount(&disk, MsFlags::MS_RDONLY);
+
+    let client = gateway.start();
+
+    wait_for("the failed copy", || condition(&client, "STATE_NOT_WRITABLE"));
+    assert_eq!(condition(&client, "SITE_FILE_MISSING"), None);
+    gateway.stop();
+}
+
 /// Creates a gateway with null devices whose folder `name` is on a separate small disk.
 fn on_disks(name: &str, bytes: u32) -> (Gateway, std::path::PathBuf) {
     enter_new_namespaces();

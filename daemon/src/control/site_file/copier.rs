@@ -94,7 +94,11 @@ impl Copier {
                 (is_same_site(&disk, found).then_some(disk), Some(found) == self.fingerprint)
             }
             Err(ReadError::Missing { .. }) if **site == Topology::default() => return true,
-            Err(ReadError::Missing { .. }) => (None, true),
+            Err(ReadError::Missing { .. }) => {
+                // No edit is left to load, even if the copy fails.
+                self.shared.observed.lock().file = FileState::InForce;
+                (None, true)
+            }
             // An unreadable file was not written by this daemon.
             Err(_) => (None, false),
         };

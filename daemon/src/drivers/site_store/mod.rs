@@ -209,17 +209,20 @@ impl SiteStore {
         let records: Vec<_> = std::iter::once(record).chain(before).collect();
         self.write_records(&records)?;
         let is_plain = backup::user_comments(text).next().is_none();
-        durable::replace_if(&self.site, &self.site, text.as_bytes(), |new| {
+        let replaced = durable::replace_if(&self.site, &self.site, text.as_bytes(), |new| {
             if self.stamp() != stamp {
-                // Restore the old records, since the concurrent edit is based on the older revision.
-                self.write_records(&old_records).map_err(|error| error.source)?;
                 return Err(io::ErrorKind::Interrupted.into());
             }
             let written = stamp_of(new);
             let backup = written.filter(|_| is_plain).map(|stamp| (stamp, None));
             *self.known.lock() = Known { written, backup };
             Ok(())
-        })?;
+        });
+        if replaced.is_err() && !self.read().is_ok_and(|there| there == text) {
+            // An edit of the file that has stayed is based on the older revision.
+            self.write_records(&old_records)?;
+        }
+        replaced?;
         self.remember(text);
         Ok(record.fingerprint)
     }

@@ -154,6 +154,17 @@ fn failed_write_keeps_the_old_file_and_removes_the_temp_file() {
     assert_eq!(names(&fixture), ["blocked", "last-document", "revision", "site.yaml"]);
 }
 
+#[test]
+fn edit_after_a_failed_write_is_based_on_the_revision_in_the_file() {
+    let fixture = fixture();
+    fixture.store.write(Revision(1), "old").unwrap();
+    fs::create_dir(fixture.directory.path().join(".site.yaml.new")).unwrap();
+
+    fixture.store.write(Revision(2), "new").unwrap_err();
+
+    assert_eq!(fixture.store.base_of("old, edited"), Some(Revision(1)));
+}
+
 const COMMENTED: &str = "bridges: [{name: web}]  # ticket 4711\n";
 
 fn generated(revision: u64) -> String {
