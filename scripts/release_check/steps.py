@@ -10,7 +10,6 @@ from pathlib import Path
 from appliance.__main__ import PARTS as APPLIANCE_PARTS
 
 from . import covers
-from .tree import Tree
 
 _CONTROLLER_PARTS = {"evpn": "evpn_lease evpn_mlag evpn_restart", "ovn": "ovn_lease ovn_mlag"}
 # The two test rigs in which fresh seeds most often need a correction. It repeats only the steps that use that rig.
@@ -56,18 +55,13 @@ def releases(root: Path) -> list[Release]:
     return sorted(found, key=lambda release: [int(number) for number in release.version.split(".")], reverse=True)
 
 
-def _seed(tree: Tree, *ignored: str) -> int:
-    """A corrected rig meets the same seeds again, and changed code meets new ones."""
-    return int(tree.digest(ignored=(_LAB, _SIMULATION, *ignored))[:8], 16) % 1_000_000
-
-
 def all_steps(root: Path) -> list[Step]:
-    """The quickest to find something come first."""
+    """The quickest to find something come first. Each release has its own seeds, and a fix meets those that failed."""
     fuzz_targets = subprocess.check_output([root / "scripts/fuzz", "--list"], text=True).split()
-    versions = [release.version for release in releases(root)]
+    released = releases(root)
+    versions = [release.version for release in released]
+    seed = int(released[0].commit, 16) % 1_000_000
     other_crates = sorted({manifest.parent.name for manifest in root.glob("*/Cargo.toml")} - {_MODEL})
-    tree = Tree(root)
-    seed, model_seed = _seed(tree), _seed(tree, *other_crates)
     in_real_time = {
         **({"compat": "./scripts/soak compat"} if os.environ.get("SLUICE_COMPAT") else {}),
         "chaos/lease": f"./scripts/soak chaos {seed} 50",
@@ -81,7 +75,7 @@ def all_steps(root: Path) -> list[Step]:
         "appliance/vm": "./scripts/soak appliance vm"}
     emulated = {f"appliance/{part}": f"./scripts/soak appliance {part}" for part in APPLIANCE_PARTS if part != "vm"}
     computing = {
-        **{f"failover/{at + 1}": f"./scripts/sim --failover --from {model_seed + 50 * at} --seeds 50" for at in range(3)},
+        **{f"failover/{at + 1}": f"./scripts/sim --failover --from {seed + 50 * at} --seeds 50" for at in range(3)},
         "raft": f"./scripts/sim --from {seed} --seeds 250",
         "oracle": "./scripts/soak oracle",
         "bugs/raft": "./scripts/sim --bugs",

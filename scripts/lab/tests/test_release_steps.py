@@ -70,16 +70,19 @@ class SmallTreeTest(unittest.TestCase):
         upgrades = {step.name: step.is_on_request for step in all_steps(self.root) if step.name.startswith("upgrade/")}
         self.assertEqual(upgrades, {"upgrade/0.10.0": False, "upgrade/0.9.0": True, "upgrade/0.1.0": True})
 
-    def test_seeds_follow_the_content_of_the_tree(self):
-        first, again = (all_steps(self.root) for _ in range(2))
+    def test_seeds_outlast_a_fix_and_change_with_each_release(self):
+        def command():
+            return next(step.command for step in all_steps(self.root) if step.name == "failover/1")
+        first = command()
         (self.root / "text/src/lib.rs").write_text("2")
-        self.assertEqual(first, again)
-        self.assertNotEqual(first, all_steps(self.root))
+        self.assertEqual(command(), first)
+        (self.root / "scripts/soak").write_text("declare -A RELEASE_COMMITS=([0.10.0]=bbb [0.11.0]=ddd)")
+        self.assertNotEqual(command(), first)
 
-    def test_a_corrected_rig_keeps_the_seeds_and_repeats_only_its_own_steps(self):
+    def test_a_corrected_rig_repeats_only_its_own_steps(self):
         def contents():
             tree = Tree(self.root)
-            return {step.name: (step.command, tree.digest(step.covers, step.ignores)) for step in all_steps(self.root)
+            return {step.name: tree.digest(step.covers, step.ignores) for step in all_steps(self.root)
                     if step.name in ("chaos/lease", "appliance/install", "failover/1", "bugs/failover", "raft")}
         for file, repeated in (("bridge-model/failover/tests/sim/rare.rs", ["failover/1", "bugs/failover"]),
                                ("scripts/lab/e2e/chaos.py", ["chaos/lease", "appliance/install"])):
@@ -88,19 +91,18 @@ class SmallTreeTest(unittest.TestCase):
             (self.root / file).write_text("2")
             after = contents()
             self.assertEqual([name for name in after if after[name] != before[name]], repeated)
-            self.assertEqual([command for command, _ in after.values()], [command for command, _ in before.values()])
 
     def test_only_the_crates_of_the_model_repeat_the_fail_over_simulation(self):
         def content():
             [step] = [step for step in all_steps(self.root) if step.name == "failover/1"]
-            return step.command, Tree(self.root).digest(step.covers, step.ignores)
+            return Tree(self.root).digest(step.covers, step.ignores)
         (self.root / "model").rename(self.root / "bridge-model")
         (self.root / "Cargo.toml").write_text(_SMALL_TREE["Cargo.toml"].replace('path = "model', 'path = "bridge-model'))
         before = content()
         (self.root / "store/src/lib.rs").write_text("2")
         self.assertEqual(content(), before)
         (self.root / "bridge-model/src/lib.rs").write_text("2")
-        self.assertTrue(all(new != old for new, old in zip(content(), before, strict=True)))
+        self.assertNotEqual(content(), before)
 
 
 class ThisTreeTest(unittest.TestCase):
