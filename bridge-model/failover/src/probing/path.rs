@@ -520,8 +520,14 @@ impl Session {
     /// Returns the finding of the newest report, if enough reports before it agree.
     fn confirm(&mut self) -> Option<Finding> {
         let candidate = Finding::of(self.evidence, self.report.evidence);
-        let is_same = std::mem::replace(&mut self.candidate, candidate) == candidate;
-        self.support = if is_same { self.support.saturating_add(1) } else { 1 };
+        let before = std::mem::replace(&mut self.candidate, candidate);
+        self.support = if before == candidate { self.support.saturating_add(1) } else { 1 };
+        // The peer's withdrawal can end the loss before this end has its reports. Both ends must have had the finding to
+        // recognise a loss that follows the forwarder.
+        let is_there = |finding| matches!(finding, Finding::There(_));
+        if self.report.is_withdrawn && before.is_some_and(is_there) && !is_there(self.finding) {
+            return before;
+        }
         match candidate {
             Some(finding) => (self.support >= CONFIRMED).then_some(finding),
             None => (self.support >= EXPIRED).then_some(Finding::Unknown),

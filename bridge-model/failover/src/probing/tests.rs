@@ -62,6 +62,8 @@ struct Bench {
     /// The VLANs in which the trunks do not reach each other.
     split: VlanSet,
     stalled: Option<usize>,
+    /// The host that receives no reports.
+    uninformed: Option<usize>,
     /// Every trunk that was ever withdrawn.
     blamed: BTreeSet<Name>,
     blamed_for_vlans: BTreeSet<Name>,
@@ -86,6 +88,7 @@ impl Bench {
             traffic: None,
             split: VlanSet::default(),
             stalled: None,
+            uninformed: None,
             blamed: BTreeSet::new(),
             blamed_for_vlans: BTreeSet::new(),
             announcements: 0,
@@ -142,6 +145,7 @@ impl Bench {
             match action {
                 Action::Probe(from, _) if at > 0 && self.ports[number(&from)].has_one_token => {}
                 Action::Probe(from, probe) => self.flood(number(&from), probe),
+                Action::Report(to, _) if Some(number(&to)) == self.uninformed => {}
                 Action::Report(to, report) => {
                     self.probers[number(&to)].handle(self.now, Event::Report(report));
                 }

@@ -71,6 +71,23 @@ fn r8_loss_that_follows_the_forwarder_costs_one_move_and_blames_no_port() {
 }
 
 #[test]
+fn r8_loss_that_follows_the_forwarder_is_recognised_although_the_first_move_ended_it_early() {
+    for first_lost in 0..8 {
+        let mut bench = busy(&[0, 1], 2);
+        bench.ports[0].fault = Some(Fault::Mute);
+        for round in 0..SECOND {
+            bench.uninformed = (first_lost..first_lost + 2).contains(&round).then_some(1);
+            bench.run(1);
+            if bench.is_withdrawn(0) {
+                (bench.ports[0].fault, bench.ports[1].fault) = (None, Some(Fault::Mute));
+            }
+        }
+        bench.run(SECOND);
+        assert_eq!(bench.blamed, [trunk(0)].into(), "reports are lost from round {first_lost}");
+    }
+}
+
+#[test]
 fn r8_mute_port_is_withdrawn_although_the_other_was_just_before() {
     let mut bench = busy(&[0, 1], 2);
     for (at, fault) in [(0, Fault::Mute), (1, Fault::Mute)] {
