@@ -133,6 +133,11 @@ impl Uplink {
         self.overlay_since.filter(|_| self.lost_since.is_none_or(|lost| lost > time))
     }
 
+    /// Whether the underlay gives this host no answers while it does a sibling.
+    pub(super) const fn is_suspect(&self) -> bool {
+        !self.silent_for.is_zero()
+    }
+
     /// The segments that this host cannot use.
     pub(super) fn unusable(&self) -> &BTreeSet<Name> {
         if self.link == Link::Up { &self.without_trunk } else { &self.segments }

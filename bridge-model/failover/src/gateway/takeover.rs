@@ -49,7 +49,10 @@ impl Gateway {
     fn frames_lost_since(&self, gateway: &Name, host: &Name) -> Option<Duration> {
         let fault = self.trunk_faults.get(&(gateway.clone(), host.clone()));
         let trunk = fault.and_then(|fault| self.trunk_faults_at.checked_sub(fault.silence?));
-        trunk.into_iter().chain(self.claims.underlay_lost(gateway, host)).min()
+        // Claims also cease to arrive on the underlay if the fault is at this end.
+        let underlay =
+            self.claims.underlay_lost(gateway, host).filter(|_| !self.uplink.is_suspect());
+        trunk.into_iter().chain(underlay).min()
     }
 
     /// Records the takeovers that are complete once every worker runs tables with these leases.
