@@ -107,14 +107,27 @@ impl RecentMacs {
     pub fn merged(&self, now: Duration, site: &Topology, mut seen: Vec<RecentMac>) -> Self {
         seen.extend_from_slice(&self.0);
         seen.sort_by_key(|one| Reverse(one.expires));
+        seen.retain(|one| one.expires > now && Self::covers(site, &one.bridge));
+        Self::complete_departures(&mut seen);
         let mut known = BTreeSet::new();
-        seen.retain(|one| {
-            one.expires > now
-                && known.insert((one.mac, one.bridge.clone()))
-                && Self::covers(site, &one.bridge)
-        });
+        seen.retain(|one| known.insert((one.mac, one.bridge.clone())));
         seen.truncate(Self::CAPACITY);
         Self(seen)
+    }
+
+    /// Gives each [`MacSide::LeftVlan`] entry the side of the next older one, if that is in the overlay. A sibling that
+    /// has kept running saw the same move, and its last scan may just have come earlier.
+    fn complete_departures(newest_first: &mut [RecentMac]) {
+        let mut departures = BTreeMap::new();
+        for one in newest_first {
+            if one.side == MacSide::LeftVlan {
+                departures.entry((one.mac, &one.bridge)).or_insert(&mut one.side);
+            } else if let Some(side) = departures.remove(&(one.mac, &one.bridge))
+                && one.side.is_overlay()
+            {
+                *side = one.side;
+            }
+        }
     }
 
     /// Returns the entries that may outlast a restart: those of the physical network, which are announced only to
@@ -202,6 +215,12 @@ vlanLinks: [{gatewayBridge: gw, vid: 10, bridge: blue}]";
         let loaded = RecentMacs::for_next_run(newer.entries(), &RecentMacs::default());
 
         assert_eq!(merged(older.entries(), 60, loaded.entries()), [mac(1, MacSide::LeftVlan, 630)]);
+    }
+
+    #[test]
+    fn running_sibling_says_where_a_mac_went_that_left_the_vlan_before_a_restart() {
+        let (file, sibling) = ([mac(1, MacSide::LeftVlan, 601)], [mac(1, MacSide::Overlay, 600)]);
+        assert_eq!(merged(&file, 5, &sibling), [mac(1, MacSide::Overlay, 601)]);
     }
 
     #[test]
