@@ -54,9 +54,11 @@ fn every_takeover_is_recorded(world: &World) -> Verdict {
     let moves = || all.iter().filter(|one| one.at >= world.plan.ready());
     let vids = site::vids();
     for one in moves() {
-        let made = moves().filter(|other| (other.to, other.vlan) == (one.to, one.vlan)).count();
+        let made = moves().filter(|other| (other.to, other.vlan) == (one.to, one.vlan));
+        let needed = made.clone().filter(|one| world.record_excuse(one).is_none());
         let records = world.takeovers.iter().filter(|(host, _)| *host == one.to);
-        if records.filter(|(_, record)| record.vids.contains(vids[one.vlan])).count() != made {
+        let recorded = records.filter(|(_, record)| record.vids.contains(vids[one.vlan])).count();
+        if !(needed.count()..=made.count()).contains(&recorded) {
             return Err(format!("not one record: {one:?}"));
         }
     }
@@ -135,9 +137,10 @@ fn forwarding_has_returned(world: &mut World) -> Verdict {
     let mut numbers = Vec::new();
     let probes = vms.iter().map(|vm| (SERVER, *vm)).chain(vms.iter().map(|vm| (*vm, SERVER)));
     let has_path = |vlan: &usize| working.iter().any(|host| world.has_path(*host, *vlan));
-    let hides_mute_port = |vlan| world.looks_split(vlan) || world.looks_like_storm_control();
-    let vlans: Vec<usize> =
-        (0..2).filter(|vlan| has_path(vlan) && !hides_mute_port(*vlan)).collect();
+    let cannot_move = |vlan| {
+        world.looks_split(vlan) || world.looks_like_storm_control() || world.lacks_consent(vlan)
+    };
+    let vlans: Vec<usize> = (0..2).filter(|vlan| has_path(vlan) && !cannot_move(*vlan)).collect();
     for (source, destination) in probes {
         for &vlan in &vlans {
             numbers.push(world.send(vlan, source, destination));

@@ -88,7 +88,23 @@ impl World {
                 self.looks_like_storm_control(),
                 "two ports that fall mute in turn look like storm control, and status says so",
             ),
+            (
+                self.lacks_consent(vlan),
+                "a single VLAN moves by claims, which a silent third gateway cannot confirm",
+            ),
         ])
+    }
+
+    /// Whether the forwarder's port lacks only this VLAN, and a sibling has crashed.
+    pub(crate) fn lacks_consent(&self, vlan: usize) -> bool {
+        let gateways = || self.plan.layout.gateways();
+        let lacks_vlan = |one| {
+            self.forwards(one, vlan)
+                && !self.port_passes(one, vlan)
+                && self.port_passes(one, 1 - vlan)
+        };
+        gateways().any(|one| !self.is_running(one) && !self.has(one, &[Kind::Stop]))
+            && gateways().any(lacks_vlan)
     }
 
     /// Whether each gateway's port has been mute, and a gateway reports that the loss has followed the forwarder.
@@ -209,6 +225,10 @@ impl World {
                 "its host has lost its store, so it is fenced, and learns of no takeover",
             ),
             (
+                forwarders().any(|one| self.is_on_a_fenced_gateway(one, host)),
+                "its host is fenced and learns of no takeover, and the forwarder forgets the MACs behind it",
+            ),
+            (
                 self.has_looped(host),
                 "its only frame went round a loop of the tree, so every table may have it at another place",
             ),
@@ -227,6 +247,10 @@ impl World {
             (
                 from == HOSTS - 1 && self.is_behind_a_removed_host(from, host),
                 "a removed gateway has forwarded its only frame, and nothing fences a host that is no member",
+            ),
+            (
+                from == HOSTS - 1 && self.is_behind_a_restarted_gateway(from, host),
+                "a late old forwarder has restarted within BFD's detection time, and no longer redirects",
             ),
             (
                 from == HOSTS - 1 && has_last_assignment && forwarders().any(has_arbiters),
@@ -276,6 +300,15 @@ impl World {
                 "the hosts of an MLAG merge a VTEP's copies only while they agree on a DF that they hear",
             ),
         ])
+    }
+
+    /// Why a move may leave no takeover record.
+    pub(crate) fn record_excuse(&self, one: &Move) -> Excuse {
+        let lease = u64::try_from(self.plan.timing().lease.as_nanos()).unwrap();
+        let mut moves = self.forwarders.moves.iter().filter(|next| next.vlan == one.vlan);
+        moves
+            .any(|next| (one.at + 1..one.at + lease).contains(&next.at))
+            .then_some("its lease ran out before the control thread saw the workers forward")
     }
 
     /// Why a VLAN may lose frames long after the last fault.

@@ -1,8 +1,8 @@
 //! Seeds that have found a fault, or that reach a rare order of events. Every run of their class includes them.
 
 use crate::faults::Class::{
-    self, AfterRepair, Alone, Degraded, Forming, Links, LostPeers, Port, PortAmidChanges,
-    PortAndOther, PortsAndOther, Rack, Retimed, Retired, Ring, RingThree, Shrinking,
+    self, AfterRepair, Alone, Degraded, Drills, Forming, Links, LostPeers, Port, PortAmidChanges,
+    PortAndOther, PortsAndOther, ProbedTwo, Rack, Retimed, Retired, Ring, RingThree, Shrinking,
     SilentUnderlay, SilentUnderlayAndOther, SlowCompiles, Span, SpanThree, Storm, Switches,
     Switchover, TwoBoxesAndThree, TwoDrains, WitnessDown, WrongDisk, WrongDiskAndOther,
 };
@@ -12,6 +12,7 @@ pub(crate) const RARE: &[(Class, u64, &str)] = &[
     (Switchover, 372, "timers=Default"),
     (TwoDrains, 365, "timers=Default"),
     (PortsAndOther, 14, "timers=Default"),
+    (PortsAndOther, 579_620, ""),
     (PortsAndOther, 743_460, ""),
     (PortsAndOther, 8_500_022, ""),
     (Switches, 47, "timers=Slow"),
@@ -58,6 +59,7 @@ pub(crate) const RARE: &[(Class, u64, &str)] = &[
     (Retimed, 496, "change=2"),
     (SilentUnderlay, 395, "timers=Slow"),
     (SilentUnderlayAndOther, 571, "timers=Slow"),
+    (SilentUnderlayAndOther, 982_056, ""),
     (Port, 893_669, "timers=Relaxed"),
     (PortAndOther, 26, "timers=Relaxed"),
     (PortAndOther, 640, "timers=Default"),
@@ -116,7 +118,11 @@ pub(crate) const RARE: &[(Class, u64, &str)] = &[
     (PortAmidChanges, 4, "timers=Default"),
     (SlowCompiles, 401_956, ""),
     (SlowCompiles, 743_453, ""),
+    (SlowCompiles, 982_155, ""),
+    (Drills, 982_182, ""),
+    (ProbedTwo, 982_142, ""),
     (Storm, 10, "timers=Relaxed"),
+    (Storm, 579_642, ""),
     (Rack, 500, ""),
     (Rack, 8_100_107, ""),
     (Links, 13, "timers=Relaxed"),

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bridge_model::types::VlanId;
 use failover::announce::MacSide;
 
 use super::SilentHost;
@@ -149,11 +150,34 @@ impl World {
         host.location < HOSTS && self.cluster_of(host.location) != self.cluster_of(gateway)
     }
 
+    /// Whether a silent host is a VM on a partitioned sibling, which a gateway has fenced and flushed.
+    pub(crate) fn is_on_a_fenced_gateway(&self, gateway: usize, host: &SilentHost) -> bool {
+        self.plan.layout.gateways().contains(&host.location)
+            && self.has(host.location, &[Kind::Partition])
+            && self.data_plane(gateway).is_some_and(|plane| plane.has_fenced(host.location))
+            && !self.has_right_entry(gateway, host)
+    }
+
+    /// The host behind which the MAC table of `sender` has a silent host, and the VID if that is on a segment.
+    fn host_of_entry(&self, sender: usize, host: &SilentHost) -> Option<(usize, Option<VlanId>)> {
+        let entry = self.data_plane(sender)?.locate(host.vlan(), host.mac)?;
+        let peer = site::index_of(&entry.port.peer()?.parse().ok()?);
+        (peer < HOSTS).then_some((peer, entry.vid))
+    }
+
     /// Whether the MAC table of `sender` has a silent host behind a host that has been removed from the cluster.
     pub(crate) fn is_behind_a_removed_host(&self, sender: usize, host: &SilentHost) -> bool {
-        let entry = self.data_plane(sender).and_then(|plane| plane.locate(host.vlan(), host.mac));
-        let peer = entry.and_then(|at| Some(site::index_of(&at.port.peer()?.parse().ok()?)));
-        peer.is_some_and(|peer| peer < HOSTS && self.has(peer, &[Kind::Remove]))
+        self.host_of_entry(sender, host).is_some_and(|(peer, _)| self.has(peer, &[Kind::Remove]))
+    }
+
+    /// Whether `sender` takes a server for a VM of a gateway with slow compiles, which has restarted since.
+    pub(crate) fn is_behind_a_restarted_gateway(&self, sender: usize, host: &SilentHost) -> bool {
+        self.physical_locations().contains(&host.location)
+            && self.host_of_entry(sender, host).is_some_and(|(peer, vid)| {
+                vid.is_none()
+                    && self.has(peer, &[Kind::SlowCompiles])
+                    && self.hosts[peer].started > host.since
+            })
     }
 
     /// Whether the frame of a silent host has arrived twice in a tree. The check of loops judges if it may.
