@@ -198,7 +198,7 @@ fn offline_edit_beside_an_unconfirmed_change_waits_for_a_reload() {
     let (mut gateway, client) = idle();
     let request = v1::ApplyRequest {
         document: "bridges: [{name: trial}]".to_owned(),
-        confirm_timeout: Some(Duration::from_secs(600).try_into().unwrap()),
+        confirm_timeout: Some(Duration::from_mins(10).into()),
         ..Default::default()
     };
     client.apply(request).unwrap();
