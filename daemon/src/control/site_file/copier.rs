@@ -94,11 +94,7 @@ impl Copier {
                 (is_same_site(&disk, found).then_some(disk), Some(found) == self.fingerprint)
             }
             Err(ReadError::Missing { .. }) if **site == Topology::default() => return true,
-            Err(ReadError::Missing { .. }) => {
-                // No edit is left to load, even if the copy fails.
-                self.shared.observed.lock().file = FileState::InForce;
-                (None, true)
-            }
+            Err(ReadError::Missing { .. }) => (None, true),
             // An unreadable file was not written by this daemon.
             Err(_) => (None, false),
         };
@@ -133,7 +129,13 @@ impl Copier {
             Err(error) => {
                 self.uncopied = source.cloned();
                 let why = error.to_string();
-                let before = self.shared.observed.lock().state_error.replace(why.clone());
+                let mut observed = self.shared.observed.lock();
+                if stamp.is_none() {
+                    // The file is gone, so no edit is left to load.
+                    observed.file = FileState::InForce;
+                }
+                let before = observed.state_error.replace(why.clone());
+                drop(observed);
                 if before.as_ref() != Some(&why) {
                     tracing::error!(
                         error = why,
