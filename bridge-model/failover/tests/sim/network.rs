@@ -15,7 +15,7 @@ use crate::support::{MS, Random};
 use crate::traffic::{BROADCAST, FABRIC, Frame};
 use crate::tree::Payload;
 use crate::workers::{Ingress, Mark};
-use crate::world::{SimEvent, World};
+use crate::world::{Host, SimEvent, World};
 
 /// How long BFD takes to declare a peer down.
 const BFD_DETECTION: u64 = 300 * MS;
@@ -200,7 +200,8 @@ impl World {
             return None;
         }
         let works = self.underlay_passes(host, peer) && self.underlay_passes(peer, host);
-        let (is_up, follows_at) = &mut self.hosts[host].bfd[peer];
+        let Host { bfd, bfd_changed_at, .. } = &mut self.hosts[host];
+        let (is_up, follows_at) = &mut bfd[peer];
         if *is_up == works {
             *follows_at = None;
             return Some(works);
@@ -211,7 +212,7 @@ impl World {
             BFD_DETECTION
         };
         if self.now >= *follows_at.get_or_insert(self.now + delay) {
-            *is_up = works;
+            (*is_up, bfd_changed_at[peer]) = (works, self.now);
         }
         Some(*is_up)
     }

@@ -78,6 +78,8 @@ pub(crate) struct Host {
     pub(crate) faults: Vec<Kind>,
     /// For each peer, whether its BFD session is up, and when a pending change of that state takes effect.
     pub(crate) bfd: [(bool, Option<u64>); HOSTS],
+    /// For each peer, when its BFD session last went up or down.
+    pub(crate) bfd_changed_at: [u64; HOSTS],
     pub(crate) next_hops: NextHops,
     /// Until when the host forwards each VLAN, unless that changes.
     pub(crate) forwards_until: [u64; 2],
@@ -128,6 +130,7 @@ impl World {
             backups: Vec::new(),
             faults: Vec::new(),
             bfd: [(true, None); HOSTS],
+            bfd_changed_at: [0; HOSTS],
             next_hops: NextHops::default(),
             forwards_until: [0; 2],
         };

@@ -150,10 +150,16 @@ impl World {
         host.location < HOSTS && self.cluster_of(host.location) != self.cluster_of(gateway)
     }
 
-    /// Whether a silent host is a VM on a partitioned sibling, which a gateway has fenced and flushed.
+    /// Whether a silent host is a VM on a partitioned sibling, which a gateway has fenced and flushed, and the switch
+    /// has missed announcements since the partition began.
     pub(crate) fn is_on_a_fenced_gateway(&self, gateway: usize, host: &SilentHost) -> bool {
+        let has_met_deaf_switch = |one: &Fault| {
+            (one.kind, one.host) == (Kind::Partition, host.location)
+                && (one.begin..one.end.unwrap_or(u64::MAX)).contains(&self.now)
+                && one.begin < self.silent.switch_deaf_until
+        };
         self.plan.layout.gateways().contains(&host.location)
-            && self.has(host.location, &[Kind::Partition])
+            && self.plan.faults.iter().any(has_met_deaf_switch)
             && self.data_plane(gateway).is_some_and(|plane| plane.has_fenced(host.location))
             && !self.has_right_entry(gateway, host)
     }
@@ -170,13 +176,15 @@ impl World {
         self.host_of_entry(sender, host).is_some_and(|(peer, _)| self.has(peer, &[Kind::Remove]))
     }
 
-    /// Whether `sender` takes a server for a VM of a gateway with slow compiles, which has restarted since.
+    /// Whether `sender` takes a server for a VM of a gateway with slow compiles, which has restarted since,
+    /// unnoticed by BFD.
     pub(crate) fn is_behind_a_restarted_gateway(&self, sender: usize, host: &SilentHost) -> bool {
         self.physical_locations().contains(&host.location)
             && self.host_of_entry(sender, host).is_some_and(|(peer, vid)| {
                 vid.is_none()
                     && self.has(peer, &[Kind::SlowCompiles])
                     && self.hosts[peer].started > host.since
+                    && self.hosts[sender].bfd_changed_at[peer] < host.since
             })
     }
 
