@@ -194,6 +194,23 @@ fn offline_edit_of_an_outdated_copy_undoes_no_change() {
 }
 
 #[test]
+fn status_says_why_the_reload_of_an_outdated_copy_was_refused() {
+    let (mut gateway, client) = idle();
+    apply(&client, "bridges: [{name: first}]", "");
+    let outdated = fs::read_to_string(gateway.site()).unwrap();
+    apply(&client, "bridges: [{name: second}]", "");
+    fs::write(gateway.site(), outdated).unwrap();
+
+    gateway.signal(Signal::SIGHUP);
+
+    let is_refusal = |(reason, _): &(String, String)| reason == "SITE_REFUSED";
+    let (_, message) =
+        wait_for("the refusal", || site_conditions(&client).pop().filter(is_refusal));
+    assert!(message.contains("redo the edit"), "{message}");
+    gateway.stop();
+}
+
+#[test]
 fn offline_edit_beside_an_unconfirmed_change_waits_for_a_reload() {
     let (mut gateway, client) = idle();
     let request = v1::ApplyRequest {

@@ -366,17 +366,14 @@ impl ConfigService {
             ChangeOptions { overwrites: true, text: Some(text), is_reload: true, ..options };
         let edits = vec![Edit::Replace(Box::new(site))];
         let change = Change { edits, preconditions, confirm_timeout: None };
-        self.changer.change(change, options).await.map_err(|rejected| match revision {
-            Some(began) if rejected.failure.reason == ErrorReason::RevisionMismatch => {
-                failures::stale_site_file(began)
-            }
-            _ if [ErrorReason::LimitExceeded, ErrorReason::SiteInvalid]
-                .contains(&rejected.failure.reason) =>
-            {
-                self.host().site_file_refused(&rejected.failure);
-                rejected.failure
-            }
-            _ => rejected.failure,
+        self.changer.change(change, options).await.map_err(|rejected| {
+            let refusal = match (rejected.failure.reason, revision) {
+                (ErrorReason::RevisionMismatch, Some(began)) => failures::stale_site_file(began),
+                (ErrorReason::LimitExceeded | ErrorReason::SiteInvalid, _) => rejected.failure,
+                _ => return rejected.failure,
+            };
+            self.host().site_file_refused(&refusal);
+            refusal
         })
     }
 
