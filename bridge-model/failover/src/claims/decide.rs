@@ -31,6 +31,7 @@ pub(super) enum Presence {
 impl Segment {
     pub(super) fn decide(&mut self, context: &Context<'_>) {
         let (now, host) = (context.now, &context.site.host);
+        self.time_bystanders(context);
         self.end_adoptions(context);
         self.forwarded.set(now, self.open_under(&self.verdict, host).union(&self.adopted));
         self.settle_conflicts(context);
@@ -292,8 +293,7 @@ impl Segment {
                 taken.add(&peer.forwarded().difference(&withdrawn).union(&peer.requested()));
             }
         }
-        let cannot_confirm = |presence| matches!(presence, Presence::Unknown | Presence::Legacy);
-        taken.add(&self.carried_by(context, cannot_confirm));
+        taken.add(&self.unconfirmable(context));
         // The claims of a restarted sibling's last run bar an adoption, but do not put off the wait for a lease: they
         // last for as long as this host's trunk is down.
         let awaited = self.layout.shared.difference(&taken).difference(&self.forwarded.vids);
@@ -316,6 +316,38 @@ impl Segment {
             (false, false) => return alone,
         };
         self.won_among_ready(context, due).union(&alone)
+    }
+
+    /// Returns the VIDs whose adoption a sibling would have to confirm, and cannot.
+    fn unconfirmable(&self, context: &Context<'_>) -> VlanSet {
+        let mut vids = VlanSet::default();
+        for (host, share) in &self.layout.siblings {
+            match self.presence(context, host) {
+                Presence::Unknown if self.is_silent_bystander(context, host) => {
+                    vids.add(&share.carried.difference(&self.offered(context)));
+                }
+                Presence::Unknown | Presence::Legacy => vids.add(&share.carried),
+                Presence::Ready | Presence::Resigned | Presence::Absent => {}
+            }
+        }
+        vids
+    }
+
+    fn time_bystanders(&mut self, context: &Context<'_>) {
+        let holders = &context.facts.holders;
+        let is_holder = context.facts.has_lease && holders.contains(&context.site.host);
+        let hosts =
+            self.layout.siblings.keys().filter(|host| is_holder && !holders.contains(*host));
+        let since = |host| self.bystanders.get(host).copied().unwrap_or(context.now);
+        self.bystanders = hosts.map(|host| (host.clone(), since(host))).collect();
+    }
+
+    /// Whether a sibling has been a bystander, and silent, for the hold time. It has then ended its adoptions by rule
+    /// CL8 because this host does not hear it, and cannot begin one without this host's confirmation.
+    fn is_silent_bystander(&self, context: &Context<'_>, host: &Name) -> bool {
+        let since = self.bystanders.get(host).map(|since| self.listening_since.max(*since));
+        since.is_some_and(|since| context.now >= since + context.hold_time())
+            && self.runs_of(host).all(|run| self.is_silent(context.now, run))
     }
 
     /// When the wait for a lease ends. Siblings share the vacant VIDs out, so the first to have waited in full ends the

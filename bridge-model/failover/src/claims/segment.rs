@@ -51,6 +51,8 @@ pub(super) struct Segment {
     pub(super) adopted: VlanSet,
     /// The adopted VIDs that a sibling had withdrawn while this host held a lease (rule CL8).
     pub(super) relieved: VlanSet,
+    /// Since when each sibling has been fenced, or neither DF nor backup, while this host was one and held a lease.
+    pub(super) bystanders: BTreeMap<Name, Duration>,
     pub(super) requested: Tracked,
     pub(super) forwarded: Tracked,
     /// While some shared VIDs have no forwarder: when the wait for a lease ends.
@@ -99,6 +101,7 @@ impl Segment {
             entitled: VlanSet::default(),
             adopted: VlanSet::default(),
             relieved: VlanSet::default(),
+            bystanders: BTreeMap::new(),
             requested: Tracked::default(),
             forwarded: Tracked::default(),
             vacancy_due: None,

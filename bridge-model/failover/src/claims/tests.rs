@@ -1,6 +1,7 @@
 //! Tests of directly connected claim state machines whose tables take effect at once. The simulation crate adds delays,
 //! leases and faults.
 
+mod bystanders;
 mod gaps;
 
 use bridge_model::compile::{HostView, InterfaceView, Leases, Link};

@@ -137,9 +137,7 @@ fn forwarding_has_returned(world: &mut World) -> Verdict {
     let mut numbers = Vec::new();
     let probes = vms.iter().map(|vm| (SERVER, *vm)).chain(vms.iter().map(|vm| (*vm, SERVER)));
     let has_path = |vlan: &usize| working.iter().any(|host| world.has_path(*host, *vlan));
-    let cannot_move = |vlan| {
-        world.looks_split(vlan) || world.looks_like_storm_control() || world.lacks_consent(vlan)
-    };
+    let cannot_move = |vlan| world.looks_split(vlan) || world.looks_like_storm_control();
     let vlans: Vec<usize> = (0..2).filter(|vlan| has_path(vlan) && !cannot_move(*vlan)).collect();
     for (source, destination) in probes {
         for &vlan in &vlans {

@@ -88,23 +88,7 @@ impl World {
                 self.looks_like_storm_control(),
                 "two ports that fall mute in turn look like storm control, and status says so",
             ),
-            (
-                self.lacks_consent(vlan),
-                "a single VLAN moves by claims, which a silent third gateway cannot confirm",
-            ),
         ])
-    }
-
-    /// Whether the forwarder's port lacks only this VLAN, and a sibling has crashed.
-    pub(crate) fn lacks_consent(&self, vlan: usize) -> bool {
-        let gateways = || self.plan.layout.gateways();
-        let lacks_vlan = |one| {
-            self.forwards(one, vlan)
-                && !self.port_passes(one, vlan)
-                && self.port_passes(one, 1 - vlan)
-        };
-        gateways().any(|one| !self.is_running(one) && !self.has(one, &[Kind::Stop]))
-            && gateways().any(lacks_vlan)
     }
 
     /// Whether each gateway's port has been mute, and a gateway reports that the loss has followed the forwarder.

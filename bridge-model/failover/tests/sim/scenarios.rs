@@ -417,7 +417,9 @@ impl<'a> Script<'a> {
     fn links(&mut self) {
         self.plan.has_probes = self.maybe();
         if self.random.below(4) > 0 {
-            self.begin(&[Kind::Pruned], self.one);
+            // If the third gateway lacks the VLAN, the two that could adopt it lose their links to each other.
+            let is_third = self.plan.layout == Layout::Trio && self.maybe();
+            self.begin(&[Kind::Pruned], if is_third { 2 } else { self.one });
             self.wait(5500, 7000);
         }
         let cuts = (0..VOTERS).flat_map(|from| (0..VOTERS).map(move |to| (from, to)));
