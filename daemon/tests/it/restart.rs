@@ -195,7 +195,7 @@ fn offline_edit_of_an_outdated_copy_undoes_no_change() {
 
 #[test]
 fn status_says_why_the_reload_of_an_outdated_copy_was_refused() {
-    let (mut gateway, client) = idle();
+    let (gateway, client) = idle();
     apply(&client, "bridges: [{name: first}]", "");
     let outdated = fs::read_to_string(gateway.site()).unwrap();
     apply(&client, "bridges: [{name: second}]", "");
