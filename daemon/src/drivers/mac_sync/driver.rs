@@ -64,8 +64,8 @@ pub(super) struct MacSync<E> {
     comparison: Option<Comparison>,
     held: HeldWithdrawals,
     backlog: Backlog,
-    /// Whether this host may now be the only one to know some MACs of its trunks or behind VTEPs.
-    has_inherited_macs: bool,
+    /// When to announce the MACs of its trunks or behind VTEPs that only this host may know.
+    inherited_due: Option<Duration>,
     /// Registry domains with MACs that had no bridge port.
     unresolved: BTreeSet<DomainId>,
     /// Registry domains with MACs that a limit refused. They are replayed when the site changes.
@@ -93,7 +93,7 @@ impl<E: Exchange> MacSync<E> {
             comparison: Some(Comparison::default()),
             held: HeldWithdrawals::default(),
             backlog: Backlog::default(),
-            has_inherited_macs: false,
+            inherited_due: None,
             unresolved: BTreeSet::new(),
             over_limit: BTreeSet::new(),
             refused: 0,
@@ -182,14 +182,17 @@ impl<E: Exchange> MacSync<E> {
         if is_same && !retries {
             return;
         }
-        self.has_inherited_macs |= has_gained_segment(self.routes.site(), &site)
-            || self.routes.lacks_gateway(&site, &self.hosts);
+        let now = self.exchange.now();
+        if self.routes.lacks_gateway(&site, &self.hosts) {
+            self.announce_inherited_by(now);
+        } else if has_gained_segment(self.routes.site(), &site) {
+            self.announce_inherited_by(now + self.hold_time());
+        }
         let gone = self.ports.follow(&site);
         let removed = removed_domains(self.routes.site(), &site);
         if has_toggled_vni(self.routes.site(), &site) {
             self.comparison = Some(Comparison::default());
         }
-        let now = self.exchange.now();
         let hosts = self.hosts.clone();
         let mut replay = std::mem::take(&mut self.unresolved);
         if !is_same {
@@ -284,8 +287,7 @@ impl<E: Exchange> MacSync<E> {
             self.effects_seen = Some(counter);
         }
         if !entries.is_empty() {
-            let timers = self.routes.site().topology.failover.unwrap_or_default();
-            let held_until = self.exchange.now() + Timing::of(timers).takeover_watch();
+            let held_until = self.exchange.now() + self.hold_time();
             let mut learning = self.shared.learning.lock();
             for entry in entries {
                 if let Some(withdrawal) = self.segment_withdrawal(&learning.learner, &entry) {
@@ -306,6 +308,11 @@ impl<E: Exchange> MacSync<E> {
             }
         }
         count > 0 || has_more
+    }
+
+    /// How long the withdrawal of a segment's MAC waits for the news of a takeover, or of the MAC's move.
+    fn hold_time(&self) -> Duration {
+        Timing::of(self.routes.site().topology.failover.unwrap_or_default()).takeover_watch()
     }
 
     /// Returns the withdrawal, if `entry` withdraws a MAC of an Ethernet segment that another trunk may take over.
@@ -333,7 +340,10 @@ impl<E: Exchange> MacSync<E> {
         let now = self.exchange.now();
         let mut learning = self.shared.learning.lock();
         if learning.learner.live().takeover_monitor().is_active() {
-            self.held.record_takeover();
+            drop(learning);
+            if let Some(held_until) = self.held.record_takeover() {
+                self.announce_inherited_by(held_until);
+            }
             return false;
         }
         let mut released = 0;
@@ -346,21 +356,23 @@ impl<E: Exchange> MacSync<E> {
             if let Some(fid) = self.routes.fid(due.domain_id).filter(|_| !stays) {
                 learning.learner.remove_unannounced(fid, due.mac, due.segment);
             }
-            self.has_inherited_macs |= stays;
         }
         MutexGuard::unlock_fair(learning);
         released > 0
     }
 
-    /// Starts a comparison once a takeover is over. Frames cause no learn event for the MACs that the new forwarder
-    /// already has on the segment, and a silent end host behind a VTEP sends none.
+    fn announce_inherited_by(&mut self, deadline: Duration) {
+        self.inherited_due = Some(self.inherited_due.map_or(deadline, |due| due.min(deadline)));
+    }
+
+    /// Starts a comparison if one is due. Frames cause no learn event for the MACs that the new forwarder already has
+    /// on the segment, and a silent end host behind a VTEP sends none. The takeover monitor is not awaited, because
+    /// each assignment prolongs it.
     fn announce_inherited(&mut self) {
-        if self.has_inherited_macs
-            && self.comparison.is_none()
-            && !self.held.is_from_takeover()
-            && !self.shared.learning.lock().learner.live().takeover_monitor().is_active()
+        if self.comparison.is_none()
+            && self.inherited_due.take_if(|due| *due <= self.exchange.now()).is_some()
         {
-            (self.comparison, self.has_inherited_macs) = (Some(Comparison::inheriting()), false);
+            self.comparison = Some(Comparison::inheriting());
         }
     }
 

@@ -42,9 +42,11 @@ impl HeldWithdrawals {
         self.queue.push_back((until, withdrawal));
     }
 
-    /// Records that a takeover may have caused the withdrawals that are held now.
-    pub(super) fn record_takeover(&mut self) {
-        self.during_takeover = self.queue.len();
+    /// Records that a takeover may have caused the withdrawals that are held now. Returns the end of the first hold
+    /// time among those for which this is news.
+    pub(super) fn record_takeover(&mut self) -> Option<Duration> {
+        let first = std::mem::replace(&mut self.during_takeover, self.queue.len());
+        self.queue.get(first).map(|(until, _)| *until)
     }
 
     /// Whether a takeover may have caused the oldest withdrawal.

@@ -7,6 +7,7 @@ use bridge_model::replicated::{Member, MemberRole, NodeId, WallTime};
 use bridge_model::site;
 use bridge_model::types::{BridgePortId, Epoch, Fid, IndividualMac, MacAddr, Name, VlanId};
 use cluster::macs::{DomainId, Limits, MacDomain};
+use failover::Timing;
 use fwd::Image;
 use fwd::mac::LearnEvent;
 use parking_lot::Mutex;
@@ -114,6 +115,11 @@ impl World {
             while self.sync.run_once() {}
             self.exchange();
         }
+    }
+
+    fn pass_hold_time(&mut self) {
+        *self.own.elapsed.lock() += Timing::default().takeover_watch();
+        self.settle();
     }
 
     /// Exchanges all due messages between the two registries.

@@ -90,6 +90,7 @@ fn new_forwarder_shares_an_inherited_guest_until_it_ages() {
     world.forget_there(GUEST);
     world.reconfigure(&site("gw-a"));
     world.settle();
+    world.pass_hold_time();
     assert_eq!(world.guest(), ("@hv-1".to_owned(), 1));
     world.age();
     assert_eq!(world.guest(), (String::new(), 0));

@@ -2,7 +2,6 @@
 
 use bridge_model::compile::Leases;
 use cluster::macs::PortId;
-use failover::Timing;
 
 use super::*;
 
@@ -58,11 +57,6 @@ impl World {
         live.takeover_monitor().end();
         self.settle();
     }
-
-    fn pass_hold_time(&mut self) {
-        *self.own.elapsed.lock() += Timing::default().takeover_watch();
-        self.settle();
-    }
 }
 
 #[test]
@@ -107,7 +101,26 @@ fn mac_that_the_interim_forwarder_never_announced_is_announced_when_the_vlan_ret
     world.watch_takeover(&site(&[THERE_TRUNK, HERE_TRUNK]));
     assert_eq!((world.at(SERVER), world.announced()), (Some(peer()), 0));
     world.watch_takeover(&site(&[HERE_TRUNK, THERE_TRUNK]));
+    world.pass_hold_time();
     assert_eq!((world.at(SERVER).as_deref(), world.announced()), (Some("ta"), 1));
+}
+
+/// Each assignment prolongs the watch, so it can last from a sibling's stop until after its return.
+#[test]
+fn new_forwarder_announces_a_withdrawn_mac_after_the_hold_time_although_the_watch_goes_on() {
+    for is_withdrawal_late in [false, true] {
+        let mut world = World::with_standby_trunk();
+        world.shared.learning.lock().learner.live().takeover_monitor().begin(1);
+        world.reconfigure(&site(&[HERE_TRUNK, THERE_TRUNK]));
+        world.settle();
+        if is_withdrawal_late {
+            world.pass_hold_time();
+        }
+        world.withdraw();
+        assert_eq!(world.announced(), 0, "the news of a move may still be on its way");
+        world.pass_hold_time();
+        assert_eq!((world.at(SERVER).as_deref(), world.announced()), (Some("ta"), 1));
+    }
 }
 
 #[test]
