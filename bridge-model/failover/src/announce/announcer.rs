@@ -97,7 +97,7 @@ impl Announcer {
             if servers.is_empty() {
                 continue;
             }
-            let inhabited: BTreeSet<_> = macs.iter().filter_map(KnownMac::port).collect();
+            let inhabited: BTreeSet<_> = macs.iter().filter_map(KnownMac::likely_port).collect();
             let (with_guests, others): (Vec<_>, Vec<_>) =
                 ports.vteps(is_in_scope).into_iter().partition(|(id, _)| inhabited.contains(id));
             let to =

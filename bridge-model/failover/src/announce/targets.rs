@@ -16,6 +16,8 @@ pub enum Place {
     Port(BridgePortId),
     /// Only the [recent MACs](super::RecentMacs) have it.
     Recent(MacSide),
+    /// The store had it on this bridge port before a restart. It may have moved since, so it is never announced.
+    Restored(BridgePortId),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,6 +30,14 @@ impl KnownMac {
     pub(super) const fn port(&self) -> Option<BridgePortId> {
         match self.place {
             Place::Port(port) => Some(port),
+            Place::Recent(_) | Place::Restored(_) => None,
+        }
+    }
+
+    /// Returns the bridge port behind which the end host probably is.
+    pub(super) const fn likely_port(&self) -> Option<BridgePortId> {
+        match self.place {
+            Place::Port(port) | Place::Restored(port) => Some(port),
             Place::Recent(_) => None,
         }
     }
@@ -126,6 +136,7 @@ impl<'a> LinkPorts<'a> {
                     || self.other_vlans.contains(&port)
             }
             Place::Recent(side) => side.is_overlay(),
+            Place::Restored(_) => false,
         }
     }
 
@@ -143,6 +154,7 @@ impl<'a> LinkPorts<'a> {
                 let alike = index.links_of_bridge(&self.link.bridge).filter(|key| key.vid == vid);
                 side == MacSide::Vlan(vid) && !self.trunks.is_empty() && alike.count() == 1
             }
+            Place::Restored(_) => false,
         }
     }
 

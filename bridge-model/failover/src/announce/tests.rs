@@ -294,6 +294,30 @@ fn each_receiver_has_its_own_rate_and_those_with_guests_come_first() {
 }
 
 #[test]
+fn restored_guest_is_not_announced_but_its_vtep_comes_first() {
+    let mut bench = Bench::new(&SITE.replace("east, vid: 10", "east, vid: 20"));
+    for (number, place) in (1..).zip(["gw", "vm", "hv-1"]) {
+        bench.learn([number], place);
+    }
+    let restored = std::mem::take(&mut bench.table)
+        .into_iter()
+        .map(|(mac, port)| KnownMac { mac, place: Place::Restored(port) });
+    let side = MacSide::Vlan(VlanId::new(10).unwrap());
+    let servers = (11..=1010).map(|n| KnownMac { mac: mac(n), place: Place::Recent(side) });
+    let known = [(bench.fid, restored.chain(servers).collect())].into();
+    let (topology, numbering, tables) = (&bench.topology, &bench.numbering, &bench.tables);
+    let round = bench.round();
+    bench.announcer.add(Site { topology, numbering, tables }, &round, &known, |_, _| false);
+
+    let sent = bench.run(50);
+    assert_eq!(
+        (sent.keys().collect::<Vec<_>>(), sent["@hv-1"][0]),
+        (vec![&"@hv-1".to_owned()], 11)
+    );
+    assert_eq!(bench.announcer.take_sent(), [], "the round waits for that VTEP");
+}
+
+#[test]
 fn waiting_frame_is_dropped_when_its_mac_or_its_vlan_moves() {
     let mut bench = Bench::populated();
     bench.add(&bench.round());

@@ -8,13 +8,13 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use bridge_model::reach::Reach;
-use bridge_model::types::{Fid, MacAddr, Name};
-use failover::announce::{Announcer, KnownMac, KnownMacs, Place, Present, Queries, Round, Site};
+use bridge_model::types::Name;
+use failover::announce::{Announcer, Present, Queries, Round, Site};
 use failover::gateway::{Event, Gateway};
 use failover::{Timing, trunk_hosts};
-use fwd::mac::EntryView;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
+use super::known_macs::known_macs;
 use super::monitor::Monitor;
 use super::strays;
 use crate::drivers::failover::LeaseKeeper;
@@ -26,8 +26,6 @@ const SLEEP_HURRIED: Duration = Duration::from_millis(1);
 const SLEEP_BUSY: Duration = Duration::from_millis(5);
 /// The interval at which the states of the peers are read.
 const PEERS_INTERVAL: Duration = Duration::from_millis(300);
-/// Buckets of the MAC table that are read under one lock.
-const BUCKETS: u64 = 4096;
 
 /// The handle of the thread.
 pub(super) struct Announcements {
@@ -119,45 +117,9 @@ impl Thread {
         let site = compiled(&view);
         let vids = round.forwarded.iter().chain(&round.elsewhere);
         let fids = vids.flat_map(|(gateway, vids)| site.links(gateway, vids)).map(|(_, fid)| fid);
-        let macs = self.known_macs(&view, &fids.collect());
+        let macs = known_macs(&self.shared, &view, &fids.collect());
         self.announcer.add(site, round, &macs, |fid, mac| self.monitor.watch(round, fid, mac));
         self.queries.add(site, round);
-    }
-
-    /// Returns the MACs of these learning domains: those of the table, and then the recent ones that it lacks.
-    fn known_macs(&self, site: &SiteView, fids: &BTreeSet<Fid>) -> KnownMacs {
-        let (mut entries, mut next): (Vec<EntryView>, _) = (Vec::new(), Some(0));
-        while let Some(from) = next.filter(|_| !fids.is_empty()) {
-            let learning = self.shared.learning.lock();
-            let (page, rest) = learning.learner.entries_in(from, BUCKETS, |entry| {
-                fids.contains(&entry.fid) && !entry.is_expired()
-            });
-            MutexGuard::unlock_fair(learning);
-            entries.extend(page);
-            next = rest;
-        }
-        entries.sort_by_key(|entry| entry.idle_steps);
-        let mut macs = KnownMacs::new();
-        for entry in entries {
-            if let Ok(mac) = MacAddr::from_u64(entry.mac).try_into() {
-                let place = Place::Port(entry.bridge_port);
-                macs.entry(entry.fid).or_default().push(KnownMac { mac, place });
-            }
-        }
-        let recent = Arc::clone(&self.shared.recent_macs.lock());
-        let recent = recent.entries().iter().filter_map(|one| {
-            let fid =
-                site.numbering.fid_of_bridge(&one.bridge, None).filter(|fid| fids.contains(fid))?;
-            Some((fid, KnownMac { mac: one.mac, place: Place::Recent(one.side) }))
-        });
-        let mut recent: Vec<_> = recent.collect();
-        let learning = self.shared.learning.lock();
-        recent.retain(|(fid, known)| learning.learner.get(*fid, known.mac).is_none());
-        drop(learning);
-        for (fid, known) in recent {
-            macs.entry(fid).or_default().push(known);
-        }
-        macs
     }
 
     fn with_present<T>(&mut self, work: impl FnOnce(&mut Announcer, Present<'_>) -> T) -> T {

@@ -1,6 +1,7 @@
 //! The control thread's side of fail-over: executes the actions of [`failover::gateway::Gateway`].
 
 mod announcements;
+mod known_macs;
 mod mlag;
 mod monitor;
 mod standby_trunk;
