@@ -38,6 +38,9 @@ const BATCH: usize = 256;
 const PUBLISH_INTERVAL: Duration = Duration::from_millis(200);
 /// Interval at which aged entries are expired.
 const EXPIRE_INTERVAL: Duration = Duration::from_secs(1);
+/// The longest wait for LACP partners at a stop. The limit of three PDUs a second can delay the notice by a second.
+pub(super) const LAG_DRAIN_LIMIT: Duration =
+    protocols::lacp::LINGER.saturating_add(Duration::from_secs(1));
 
 /// The state of the protocol thread.
 pub(super) struct Thread {
@@ -456,7 +459,7 @@ impl Thread {
         self.lags.drain(begin, except);
         self.act_for_lags(begin);
         while !self.lags.is_drained(except)
-            && self.clock.now().saturating_sub(begin) < protocols::lacp::LINGER
+            && self.clock.now().saturating_sub(begin) < LAG_DRAIN_LIMIT
         {
             self.take_frames();
             self.send_messages();

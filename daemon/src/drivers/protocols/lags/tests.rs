@@ -4,6 +4,7 @@ use protocols::lacp::WhyNot;
 use wire::lacpdu::{Port, System};
 
 use super::*;
+use crate::drivers::protocols::thread::LAG_DRAIN_LIMIT;
 
 const STEP: Duration = Duration::from_millis(50);
 
@@ -139,6 +140,23 @@ fn drain_stops_the_lacp_partner_before_closing_members() {
     assert_eq!(world.run(Duration::from_millis(500)), [Link::Down]);
     assert!(world.lags.is_drained(&[]));
     assert!(world.switch.view().members.iter().all(|member| member.data != Data::Open));
+}
+
+#[test]
+fn drain_right_after_negotiation_reaches_the_partner_within_the_limit_of_a_stop() {
+    let time_to_notice = |steps: u32| {
+        let mut world = World::new();
+        world.run(STEP * steps);
+        let begin = world.now;
+        world.lags.drain(begin, &[]);
+        while world.switch.view().distributing > 0 && world.now < begin + LAG_DRAIN_LIMIT * 4 {
+            world.run(STEP);
+        }
+        world.now.saturating_sub(begin)
+    };
+    let longest = (0..80).map(time_to_notice).max().unwrap();
+    assert!(longest > protocols::lacp::LINGER, "the rate limit never delayed the notice");
+    assert!(longest <= LAG_DRAIN_LIMIT, "{longest:?}");
 }
 
 #[test]
