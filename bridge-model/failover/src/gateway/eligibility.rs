@@ -111,7 +111,7 @@ pub(super) struct Uplink {
     /// Since when the controller has been down while another gateway could take over.
     replaceable_since: Option<Duration>,
     /// The segments on which this host has a trunk.
-    segments: BTreeSet<Name>,
+    pub(super) segments: BTreeSet<Name>,
     /// The segments on which this host has no working trunk.
     without_trunk: BTreeSet<Name>,
     /// Since when this host has been isolated and no other gateway could use its segment.
@@ -191,6 +191,7 @@ impl Gateway {
         self.now = now;
         let Underlay { carrier, peers, is_answered, reach, controller } = underlay;
         let had_underlay = self.uplink.works();
+        self.note_cut_off_siblings(now, peers);
         self.update_resume_timer(now);
         self.time_silence(now, if carrier == Link::Up { reach } else { Reach::Unknown });
         // A peer without BFD always counts as up, so it proves nothing.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bridge_model::topology::VlanSet;
 use bridge_model::types::Name;
 
-use super::Gateway;
+use super::{Gateway, Peer};
 use crate::vids::{self, Vids};
 
 /// How long before the gap a move may have gone unreported, because the forwarder had yet to notice its fault.
@@ -58,6 +58,22 @@ impl Gateway {
         split.collect()
     }
 
+    /// Records the siblings whose flooded frames do not reach this host now, by their BFD sessions or their claims.
+    pub(super) fn note_cut_off_siblings(&mut self, now: Duration, peers: &[Peer<'_>]) {
+        let (claims, segments) = (&self.claims, &self.uplink.segments);
+        let down = peers.iter().filter(|peer| !peer.is_up && claims.is_sibling(peer.name));
+        let is_lost =
+            |host: &&Name| segments.iter().any(|one| claims.underlay_lost(one, host).is_some());
+        let lost = claims.of_siblings(now).map(|claim| &claim.host).filter(is_lost);
+        let hosts = down.map(|peer| peer.name).chain(lost);
+        self.cut_off_at.extend(hosts.map(|host| (host.clone(), now)));
+    }
+
+    /// Whether the overlay has brought a copy of all that a sibling has flooded since `began`.
+    pub(super) fn has_copies_from(&self, host: &Name, began: Duration) -> bool {
+        self.cut_off_at.get(host).is_none_or(|at| *at < began)
+    }
+
     pub(super) fn gap(&self, gateway: Name, vids: VlanSet, began: Duration) -> Gap {
         Gap { gateway, vids, began, is_of_trunk: false, copy_skew: self.timing().copy_skew() }
     }
@@ -79,7 +95,7 @@ impl Gateway {
         gaps.extend(self.trunk_faults.iter().filter_map(|((gateway, host), fault)| {
             let vids = fault.withdrawn.intersection(open.get(gateway)?);
             let began = now.saturating_sub(fault.detection);
-            let is_of_trunk = self.claims.underlay_lost(gateway, host).is_none();
+            let is_of_trunk = self.has_copies_from(host, began);
             Some((Gap { is_of_trunk, ..self.gap(gateway.clone(), vids, began) }, now))
         }));
         gaps.sort_by_key(|(gap, _)| (!gap.is_of_trunk, gap.began));

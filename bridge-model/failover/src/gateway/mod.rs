@@ -173,6 +173,8 @@ pub struct Gateway {
     /// Each gap with the last sign that its old forwarder still flooded.
     gaps: Vec<(Gap, Duration)>,
     last_claims: gaps::LastClaims,
+    /// When the underlay last passed nothing from each sibling.
+    cut_off_at: BTreeMap<Name, Duration>,
     trunk_faults: Faults,
     trunk_faults_at: Duration,
     moves: Moves,
@@ -234,6 +236,7 @@ impl Gateway {
             claims: Claims::new(now, run, host),
             gaps: Vec::new(),
             last_claims: gaps::LastClaims::default(),
+            cut_off_at: BTreeMap::new(),
             trunk_faults: Faults::new(),
             trunk_faults_at: now,
             moves: Moves::default(),

@@ -87,8 +87,7 @@ impl Gateway {
                 let lost = self.frames_lost_since(gateway, &from).filter(|_| had_failed);
                 let gap = now.saturating_sub(lost.map_or(last_sign, |lost| lost.min(last_sign)));
                 let began = now.saturating_sub(gap);
-                let is_of_trunk =
-                    lost.is_some() && self.claims.underlay_lost(gateway, &from).is_none();
+                let is_of_trunk = lost.is_some() && self.has_copies_from(&from, began);
                 let unreported = self.gap(gateway.clone(), vids.clone(), began);
                 self.gaps.push((Gap { is_of_trunk, ..unreported }, last_sign));
                 let takeover = Takeover { gateway: gateway.clone(), vids, from, had_failed, gap };

@@ -65,6 +65,7 @@ pub(crate) const RARE: &[(Class, u64, &str)] = &[
     (PortAndOther, 640, "timers=Default"),
     (PortAndOther, 428_310, "timers=Relaxed"),
     (PortAndOther, 939_198, "timers=Relaxed"),
+    (PortAndOther, 982_632, ""),
     (
         Ring,
         358,
@@ -126,6 +127,8 @@ pub(crate) const RARE: &[(Class, u64, &str)] = &[
     (Rack, 500, ""),
     (Rack, 8_100_107, ""),
     (Links, 13, "timers=Relaxed"),
+    (Links, 398, ""),
+    (Links, 478, ""),
     (Links, 8_100_069, ""),
     (LostPeers, 13, "timers=Relaxed"),
     (

@@ -6,6 +6,7 @@ use bridge_model::reach::Reach::{self, NotReached, Reached, Unknown};
 use super::*;
 use crate::claims::{Received, Source};
 use crate::gateway::gaps::UNREPORTED;
+use crate::host::HostFault;
 
 const STEP: Duration = Duration::from_millis(10);
 
@@ -243,6 +244,30 @@ fn r6_frames_heard_without_carrier_or_in_a_stall_move_no_vm_while_the_old_forwar
         gateway.gaps.push((gateway.gap(name("gw"), VlanSet::all(), began), stopped));
 
         assert_eq!(gateway.take_gaps(stopped)[0].began, doubted, "{has_stalled}");
+    }
+}
+
+#[test]
+fn r6_gap_is_not_of_a_trunk_alone_if_bfd_to_the_old_forwarder_was_down_in_it() {
+    let (second, sibling) = (Duration::from_secs(1), name("gw-b"));
+    for (detection, is_of_trunk) in [(second, true), (second * 2, false)] {
+        let Pair { now: down, benches: [mut bench, _], .. } = Pair::new();
+        bench.end_listening();
+        bench.set_lease(10, second * 60);
+        bench.compile();
+        bench.publish();
+        for (now, is_up) in [(down, false), (down + STEP, true)] {
+            let peers = &[Peer { name: &sibling, is_watched: true, is_up }];
+            let (carrier, controller, reach) = (Link::Up, Link::Up, Unknown);
+            let underlay = Underlay { carrier, peers, is_answered: true, reach, controller };
+            let _ = bench.gateway.follow_underlay(now, underlay);
+        }
+        let fault = HostFault { withdrawn: VlanSet::all(), silence: None, detection };
+        bench.gateway.trunk_faults.insert((name("gw"), sibling.clone()), fault);
+
+        let gaps = bench.gateway.take_gaps(down + second * 2);
+
+        assert_eq!(gaps[0].is_of_trunk, is_of_trunk, "{detection:?}");
     }
 }
 
