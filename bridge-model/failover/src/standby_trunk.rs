@@ -7,6 +7,8 @@
 
 use std::time::Duration;
 
+use bridge_model::types::VlanId;
+
 use crate::announce::MacSide;
 use crate::gateway::Gap;
 
@@ -17,6 +19,16 @@ pub enum Correction {
     ToSegment,
     /// Remove the MAC, so that it is announced to neither side.
     Forget,
+}
+
+impl Correction {
+    /// The side that the list of recent MACs gets, which would otherwise announce the MAC at its old place.
+    pub const fn side(self, vid: VlanId) -> MacSide {
+        match self {
+            Self::ToSegment => MacSide::Vlan(vid),
+            Self::Forget => MacSide::Uncertain,
+        }
+    }
 }
 
 /// The last broadcast or multicast frame of a MAC on a standby trunk, other than a gateway's announcement.
@@ -51,7 +63,6 @@ impl StandbySighting {
 #[cfg(test)]
 mod tests {
     use bridge_model::topology::VlanSet;
-    use bridge_model::types::VlanId;
 
     use super::*;
 

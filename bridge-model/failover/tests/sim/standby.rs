@@ -26,14 +26,16 @@ impl DataPlane {
             };
             io.outputs.push(Output::Note(format!("corrects {mac:#x}: {correction:?}")));
             self.workers.macs.remove(&(fid, mac));
+            self.recent.insert((vlan, mac), correction.side(vid));
             if correction == Correction::ToSegment {
                 io.outputs.push(Output::MovedInGap((vlan, mac), at));
-                self.recent.insert((vlan, mac), MacSide::Vlan(vid));
                 match self.published.segment_port(vlan) {
                     Some(port) => self.workers.learn_here(io.now, (fid, mac), port),
                     None => self.unplaced.push((vlan, mac)),
                 }
             }
+            let is_overlay = self.side_of(vlan, mac).is_some_and(MacSide::is_overlay);
+            assert!(!is_overlay, "{mac:#x} would still be announced at its old place");
         }
     }
 

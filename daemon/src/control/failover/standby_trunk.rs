@@ -94,7 +94,8 @@ fn correct(
         let known = |old: &RecentMac| Some((*absent.get(&(old.mac, &old.bridge))?, old.side));
         sides.extend(recent.entries().iter().filter_map(known));
     }
-    let mut unplaced = Vec::new();
+    let (mut unplaced, mut forgotten) = (Vec::new(), Vec::new());
+    let expires = shared.now() + RecentMacs::LIFETIME;
     for (&Heard { trunk, link, fid, mac, sighting, gap }, side) in sides {
         let Some(correction) = sighting.correction(now, gap, side) else { continue };
         let segment =
@@ -105,22 +106,17 @@ fn correct(
             continue;
         }
         learner.forget_moved(fid, mac);
+        let side = correction.side(link.key.vid);
+        forgotten.push(RecentMac { bridge: link.bridge.clone(), mac, side, expires });
         if correction == Correction::ToSegment {
             unplaced.push(Unplaced { trunk: trunk.name.clone(), link: link.clone(), mac });
         }
     }
     drop(learning);
     // The list would still have these in the overlay.
-    if !unplaced.is_empty() {
-        let expires = shared.now() + RecentMacs::LIFETIME;
-        let moved = unplaced.iter().map(|&Unplaced { ref link, mac, .. }| RecentMac {
-            bridge: link.bridge.clone(),
-            mac,
-            side: MacSide::Vlan(link.key.vid),
-            expires,
-        });
+    if !forgotten.is_empty() {
         *shared.recent_macs.lock() =
-            Arc::new(recent.merged(shared.now(), &site.topology, moved.collect()));
+            Arc::new(recent.merged(shared.now(), &site.topology, forgotten));
     }
     unplaced
 }
