@@ -2,7 +2,9 @@
 
 use std::sync::LazyLock;
 
+use crate::cluster::ORIGINAL;
 use crate::faults::{Fault, Kind, POWER_OFF, Plan, SILENT};
+use crate::scenarios::WRONG_DISKS;
 use crate::site::{Arbitration, Bfd, Layout};
 use crate::support::MS;
 use crate::world::World;
@@ -84,6 +86,11 @@ impl Plan {
 
     /// The longest gap that the faults since `from` may cause.
     pub(crate) fn longest_gap(&self, from: u64, now: u64) -> u64 {
+        self.longest_gap_with(from, now, |_| false)
+    }
+
+    /// Like [`Self::longest_gap`], if the faults that are `lasting` have outlived their end.
+    fn longest_gap_with(&self, from: u64, now: u64, lasting: impl Fn(&Fault) -> bool) -> u64 {
         if self.seamless_from.is_some_and(|seamless| from >= seamless) {
             return self.scaled(Bound::HandOver.ms());
         }
@@ -91,7 +98,7 @@ impl Plan {
         let recent = from.saturating_sub(self.scaled(Bound::SecondEvent.ms()));
         let counts = |one: &&Fault| {
             one.begin <= now
-                && one.end.is_none_or(|end| end >= recent)
+                && (one.end.is_none_or(|end| end >= recent) || lasting(one))
                 && !matches!(one.kind, Kind::Churn | Kind::Forgery)
                 && (one.kind, one.host) != (Kind::UnderlayRack, 1)
         };
@@ -147,7 +154,11 @@ impl World {
                 continue;
             }
             let since = self.gaps.up_at[vlan];
-            let limit = self.plan.longest_gap(since, self.now);
+            // A host that has booted from a wrong disk may stay outside the cluster, so redundancy does not return.
+            let is_outside = |one: &Fault| {
+                WRONG_DISKS.contains(&one.kind) && self.cluster_of(one.host) != Some(ORIGINAL)
+            };
+            let limit = self.plan.longest_gap_with(since, self.now, is_outside);
             if self.now > since + limit && self.gaps.violation.is_none() {
                 let (since, limit) = (since / MS, limit / MS);
                 self.gaps.violation =

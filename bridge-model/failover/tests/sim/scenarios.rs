@@ -13,7 +13,7 @@ use crate::site::{Arbitration, Bfd, HOSTS, Layout, VOTERS, WITNESS};
 use crate::support::{MS, Random};
 
 const SWITCHES: [Kind; 3] = [ManagementSwitch, UnderlaySwitch, TrunkSwitch];
-const WRONG_DISKS: [Kind; 5] = [EmptyDisk, OldDisk, TornDisk, ClonedState, ClonedDisk];
+pub(crate) const WRONG_DISKS: [Kind; 5] = [EmptyDisk, OldDisk, TornDisk, ClonedState, ClonedDisk];
 const SILENT_UNDERLAY: [Kind; 3] = [Blackhole, UnderlayMute, UnderlayDeaf];
 const OF_A_GATEWAY: [Kind; 8] = [Crash, Stop, Pause, Management, Trunk, Dark, Blackhole, Drain];
 
