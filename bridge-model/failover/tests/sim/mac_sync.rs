@@ -24,6 +24,8 @@ pub(crate) struct Version {
     at: u64,
     /// The host that has shared the entry, unless a frame has moved it since.
     sharer: Option<usize>,
+    /// Whether a frame from another host has moved the entry since.
+    has_moved: bool,
 }
 
 impl Image {
@@ -47,14 +49,15 @@ impl Workers {
         if image.place(key.0, port).is_some() {
             self.learn_here(now, key, port);
         } else if self.macs.insert(key, port) != Some(port) {
-            self.versions.entry(key).and_modify(|version| version.sharer = None);
+            let moved = |old: &mut Version| (old.sharer, old.has_moved) = (None, true);
+            self.versions.entry(key).and_modify(moved);
         }
     }
 
     /// Learns a MAC that this host is to share.
     pub(crate) fn learn_here(&mut self, now: u64, key: (Fid, u8), port: BridgePortId) {
         self.macs.insert(key, port);
-        self.versions.insert(key, Version { at: now, sharer: None });
+        self.versions.insert(key, Version { at: now, ..Version::default() });
     }
 }
 
@@ -64,7 +67,9 @@ impl DataPlane {
         let key = (self.published.fids[vlan]?, mac);
         let place = self.published.place(key.0, *self.workers.macs.get(&key)?)?;
         // A new forwarder also shares the MACs of its segment that it has only learned from the old one's frames.
-        Some((self.workers.versions.get(&key).map_or(0, |version| version.at), place))
+        // As in the real protocol, they then outrank the version that it knew.
+        let version = self.workers.versions.get(&key).copied().unwrap_or_default();
+        Some((version.at + u64::from(version.has_moved), place))
     }
 
     /// The version of what this host shares about a MAC.
@@ -122,7 +127,7 @@ impl DataPlane {
         };
         macs.remove(&key);
         macs.extend(port.map(|port| (key, port)));
-        versions.insert(key, Version { at, sharer: Some(host) });
+        versions.insert(key, Version { at, sharer: Some(host), has_moved: false });
     }
 }
 

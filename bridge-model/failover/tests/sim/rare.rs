@@ -26,6 +26,7 @@ pub(crate) const RARE: &[(Class, u64, &str)] = &[
     (Forming, 465_001, ""),
     (Shrinking, 9, "timers=Relaxed"),
     (Alone, 256, "timers=Default"),
+    (Alone, 983_183, ""),
     (TwoBoxesAndThree, 50, "timers=Relaxed"),
     (WitnessDown, 224, "timers=Default"),
     (WitnessDown, 82_204, "timers=Default"),
