@@ -22,6 +22,7 @@ pub(crate) const RARE: &[(Class, u64, &str)] = &[
     (WrongDiskAndOther, 360, "timers=Default"),
     (WrongDiskAndOther, 370, "timers=Relaxed"),
     (WrongDiskAndOther, 982_859, ""),
+    (WrongDiskAndOther, 983_322, ""),
     (Forming, 447_358, "timers=Relaxed"),
     (Forming, 465_001, ""),
     (Shrinking, 9, "timers=Relaxed"),

@@ -29,6 +29,8 @@ pub(crate) enum Event {
     Miss,
     /// The access ports of a host come up, and their VMs announce themselves.
     PortsUp(usize),
+    /// Hosts share one MAC, ahead of the next round.
+    Share(u8),
     /// Hosts share their MACs, and the silent hosts are tried.
     Round,
 }
@@ -128,6 +130,7 @@ impl World {
                     self.send_apart(one.vlan(), (one.mac, host), (BROADCAST, FABRIC));
                 }
             }
+            Event::Share(mac) => self.sync_mac(vlan_of(mac), mac),
             Event::Round => {
                 for mac in MACS {
                     self.sync_mac(vlan_of(mac), mac);
@@ -142,6 +145,14 @@ impl World {
                 }
                 self.soon(100 * MS, 200 * MS, SimEvent::Silent(Event::Round));
             }
+        }
+    }
+
+    /// Shares a corrected MAC as quickly as the daemon does. No frame tells the other hosts of that move, and the
+    /// entry may be flushed before the next round.
+    pub(crate) fn share_soon(&mut self, mac: u8) {
+        if MACS.contains(&mac) {
+            self.at(self.now + 10 * MS, SimEvent::Silent(Event::Share(mac)));
         }
     }
 

@@ -406,7 +406,10 @@ impl World {
             Output::Tunnel(to, mark, frame) => self.tunnel(host, to, mark, frame),
             Output::Relayed(frame) => self.ledger.update(frame, |sent| sent.is_relayed = true),
             Output::Announced(mac) => self.note_announcement(host, mac),
-            Output::MovedInGap(mac, heard) => self.note_move_in_gap(host, mac, heard),
+            Output::MovedInGap(mac, heard) => {
+                self.note_move_in_gap(host, mac, heard);
+                self.share_soon(mac.1);
+            }
             Output::Vm(frame) => self.ledger.arrive(host, frame),
             Output::Write(write) => self.write(host, write),
             Output::Step if host < VOTERS => self.count_step(),
