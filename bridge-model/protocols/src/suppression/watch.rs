@@ -9,6 +9,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use bridge_model::compile::BridgePortKey;
 use bridge_model::types::{BridgePortId, BridgePortRef, Fid, MacAddr};
 
 use super::known::is_within;
@@ -47,6 +48,10 @@ pub enum Place {
 pub trait Whereabouts {
     /// Returns the bridge port of a MAC, if it is known.
     fn port_of(&self, fid: Fid, mac: MacAddr) -> Option<BridgePortId>;
+    /// Returns the key of a bridge port, unless its ID is retired.
+    fn key_of(&self, port: BridgePortRef) -> Option<&BridgePortKey>;
+    /// Returns the present ID of a bridge port.
+    fn id_of(&self, fid: Fid, key: &BridgePortKey) -> Option<BridgePortId>;
     /// Returns the place of an address behind a bridge port.
     fn place_of(&self, port: BridgePortRef, ip: IpAddr) -> Place;
     /// Returns the ageing time of a domain.
@@ -67,7 +72,9 @@ pub enum Step {
 #[derive(Debug)]
 struct Watched {
     seen: Sighting,
-    /// Where the owner was last. It is asked there if the MAC table has lost it.
+    /// Where the owner was last. It is asked there if the MAC table has lost it, as in a flush, which changes the ID.
+    port_key: Option<BridgePortKey>,
+    /// The ID of `port_key` at the last review.
     port: Option<BridgePortId>,
     place: Place,
     /// Whether the owner has been heard since the last review.
@@ -111,7 +118,7 @@ impl Watch {
         let Some(seen) = sighting else { return };
         let watched = self.addresses.entry(key).or_insert_with(|| Watched::new(seen));
         watched.has_spoken |= seen.heard > watched.seen.heard && is_within(seen.heard, RECENT, now);
-        (watched.seen, watched.port) = (seen, watched.port.or(seen.via));
+        watched.seen = seen;
         self.by_mac.insert((key.fid, seen.mac, key.ip));
         self.unreviewed.insert(key);
     }
@@ -194,7 +201,7 @@ impl Watch {
     /// Follows the owner's place, and what has been heard from it.
     fn review(&mut self, now: Duration, key: Key, table: &impl Whereabouts) {
         let Some(watched) = self.addresses.get_mut(&key) else { return };
-        watched.port = table.port_of(key.fid, watched.seen.mac).or(watched.port);
+        watched.locate(key.fid, table);
         // Bridge port 0 is never in use.
         let port = BridgePortRef::new(key.fid, watched.port.unwrap_or(BridgePortId(0)));
         let before = std::mem::replace(&mut watched.place, table.place_of(port, key.ip));
@@ -275,6 +282,7 @@ impl Watched {
     const fn new(seen: Sighting) -> Self {
         Self {
             seen: Sighting { heard: None, ..seen },
+            port_key: None,
             port: None,
             place: Place::Elsewhere,
             has_spoken: false,
@@ -283,6 +291,14 @@ impl Watched {
             timer: None,
             route: None,
         }
+    }
+
+    fn locate(&mut self, fid: Fid, table: &impl Whereabouts) {
+        let key_of = |id: Option<_>| table.key_of(BridgePortRef::new(fid, id?)).cloned();
+        self.port_key = key_of(table.port_of(fid, self.seen.mac))
+            .or_else(|| self.port_key.take())
+            .or_else(|| key_of(self.seen.via));
+        self.port = self.port_key.as_ref().and_then(|key| table.id_of(fid, key));
     }
 
     /// Whether this host asks the owner. Of the site's addresses, only those of IPv6 lack something: their flag R.

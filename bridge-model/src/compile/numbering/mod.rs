@@ -198,6 +198,11 @@ impl Numbering {
         ids.by_key.get(port_key).copied().or_else(|| ids.vteps.id(port_key))
     }
 
+    /// The key of a bridge port ID that is in use.
+    pub fn key_of(&self, fid: Fid, bridge_port: BridgePortId) -> Option<&BridgePortKey> {
+        self.domain_ids(fid)?.1.key(bridge_port)
+    }
+
     /// The IDs of the external VTEPs of a domain.
     pub(super) fn vtep_ids(&self, fid: Fid) -> Option<&VtepIds> {
         Some(&self.fids.get(&fid)?.vteps)

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use bridge_model::compile::BridgePortRoute;
+use bridge_model::compile::{BridgePortRoute, Numbering};
 use bridge_model::topology::SourceGuard;
 use bridge_model::types::{BridgePortId, Fid, Vni};
 
@@ -32,6 +32,7 @@ pub(super) struct Bridge {
 pub(super) struct Ports {
     pub(super) bridges: BTreeMap<Vni, Bridge>,
     pub(super) vnis: BTreeMap<Fid, Vni>,
+    pub(super) numbering: Numbering,
     /// Whether this host can deliver frames from external VTEPs: it has a local port, or a tunnel to a sibling gateway.
     pub(super) can_deliver: bool,
     /// Whether this host has a trunk.
@@ -45,8 +46,8 @@ impl Ports {
         let underlay = &site.tables.underlay;
         let has_sibling = underlay.peers.iter().any(|peer| peer.is_sibling);
         let trunk_hosts = failover::trunk_hosts(&site.topology);
-        let mut ports =
-            Self { is_gateway: trunk_hosts.contains(&site.view.host), ..Self::default() };
+        let is_gateway = trunk_hosts.contains(&site.view.host);
+        let mut ports = Self { is_gateway, numbering: site.numbering.clone(), ..Self::default() };
         for (vni, entry) in &underlay.vnis {
             let fid = entry.fid;
             let Some(table) = site.tables.fids.get(fid.index()) else { continue };

@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
+use bridge_model::compile::BridgePortKey;
 use bridge_model::types::{BridgePortId, BridgePortRef, Fid, IndividualMac, MacAddr, Vni};
 use fabric::{Fabric, MacKey, MacLocation, MacTable};
 use fwd::mac::EntryView;
@@ -112,6 +113,15 @@ impl MacTable for Table<'_> {
 impl Whereabouts for Table<'_> {
     fn port_of(&self, fid: Fid, mac: MacAddr) -> Option<BridgePortId> {
         Some(self.learner.get(fid, mac.try_into().ok()?)?.bridge_port)
+    }
+
+    fn key_of(&self, port: BridgePortRef) -> Option<&BridgePortKey> {
+        self.ports.numbering.key_of(port.fid, port.id)
+    }
+
+    fn id_of(&self, fid: Fid, key: &BridgePortKey) -> Option<BridgePortId> {
+        let numbering = &self.ports.numbering;
+        numbering.bridge_port_id(numbering.domain_of(fid)?.0, key)
     }
 
     fn place_of(&self, port: BridgePortRef, ip: IpAddr) -> Place {

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
+use bridge_model::compile::BridgePortKey;
 use bridge_model::suppression::Handling;
-use bridge_model::types::{BridgePortId, BridgePortRef, Fid, MacAddr};
+use bridge_model::types::{BridgePortId, BridgePortRef, Fid, MacAddr, VlanId};
 use protocols::suppression::watch::{Place, Step, Watch, Whereabouts};
 use protocols::suppression::{Binding, Cache, Key, Owner};
 use wire::neighbor::Arp;
@@ -25,9 +26,26 @@ const LIMIT: Duration = Duration::from_secs(42);
 struct Table {
     /// The place of the VLAN.
     trunk: Place,
+    /// The bridge ports that are in use, the trunk first.
+    ports: [(BridgePortId, BridgePortKey); 2],
     /// The MACs that are not on the VLAN; `None` for one that the table has lost.
     others: BTreeMap<MacAddr, Option<BridgePortId>>,
     ageing: Duration,
+}
+
+impl Table {
+    fn new(trunk: Place) -> Self {
+        let (name, vid) = ("t-a".parse().unwrap(), VlanId::MIN);
+        let ports = [
+            (TRUNK, BridgePortKey::Trunk { trunk: name, vid, inner_vid: None }),
+            (TUNNEL, BridgePortKey::Peer("leaf".parse().unwrap())),
+        ];
+        Self { trunk, ports, others: BTreeMap::new(), ageing: AGEING }
+    }
+
+    const fn trunk_id(&self) -> BridgePortId {
+        self.ports[0].0
+    }
 }
 
 impl Whereabouts for Table {
@@ -35,8 +53,16 @@ impl Whereabouts for Table {
         self.others.get(&mac).copied().unwrap_or(Some(TRUNK))
     }
 
+    fn key_of(&self, port: BridgePortRef) -> Option<&BridgePortKey> {
+        self.ports.iter().find(|(id, _)| *id == port.id).map(|(_, key)| key)
+    }
+
+    fn id_of(&self, _: Fid, wanted: &BridgePortKey) -> Option<BridgePortId> {
+        self.ports.iter().find(|(_, key)| key == wanted).map(|(id, _)| *id)
+    }
+
     fn place_of(&self, port: BridgePortRef, _: IpAddr) -> Place {
-        if port.id == TRUNK { self.trunk } else { Place::Elsewhere }
+        if port.id == self.trunk_id() { self.trunk } else { Place::Elsewhere }
     }
 
     fn ageing(&self, _: Fid) -> Option<Duration> {
@@ -77,7 +103,7 @@ impl Gateway {
         Self {
             host,
             watch: Watch::default(),
-            table: Table { trunk, others: BTreeMap::new(), ageing: AGEING },
+            table: Table::new(trunk),
             owners: BTreeMap::new(),
             loss: usize::MAX,
             asked: Vec::new(),
@@ -126,7 +152,7 @@ impl Gateway {
         for step in self.watch.run(now, &self.table) {
             match step {
                 Step::Ask(port, ip, mac) => {
-                    assert_eq!(port.id, TRUNK);
+                    assert_eq!(port.id, self.table.trunk_id());
                     self.asked.push(now);
                     let is_owner = self.owners.get(&Key { fid: port.fid, ip }) == Some(&mac);
                     if is_owner && !self.asked.len().is_multiple_of(self.loss) {
@@ -184,6 +210,19 @@ fn s9_owner_that_the_mac_table_has_lost_is_asked_where_it_was() {
     gateway.watch.review_mac(WEB, mac(1));
     gateway.wait(2 * LIMIT);
     assert_eq!((gateway.advertised(), gateway.withdrawals), ([Some(1); 2], 0));
+}
+
+#[test]
+fn s9_owner_is_asked_on_its_port_after_a_flush_has_given_that_a_new_id() {
+    // The table has the entry with the retired ID until the next sweep.
+    for entry in [Some(TRUNK), None] {
+        let mut gateway = Gateway::with_server(Place::Own);
+        gateway.table.ports[0].0 = BridgePortId(3);
+        gateway.table.others.insert(mac(1), entry);
+        gateway.watch.review_domain(WEB);
+        gateway.wait(2 * LIMIT);
+        assert_eq!((gateway.advertised(), gateway.withdrawals), ([Some(1); 2], 0), "{entry:?}");
+    }
 }
 
 #[test]
