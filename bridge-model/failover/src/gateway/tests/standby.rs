@@ -5,6 +5,20 @@ use std::assert_matches;
 use bridge_model::compile::Basis;
 
 use super::*;
+use crate::host::HostFault;
+
+/// Reports the lease of VLAN 20, whose holder has failed.
+fn succeed_sibling(bench: &mut Bench) {
+    let known = bench.gateway.assignments.clone().unwrap();
+    let (generation, group) = (known.generation(), known.vlan_group(&name("gw"), vid(20)).unwrap());
+    let succession = Some(Succession {
+        from: THERE,
+        silence: LEASE,
+        had_failed: true,
+        group: known.vlan_groups()[group.index()],
+    });
+    bench.report(Report::Deadline { generation, group, left: LEASE, succession });
+}
 
 #[test]
 fn case_63_backup_with_lease_and_empty_queues_takes_over_without_compile() {
@@ -37,15 +51,7 @@ fn vlan_that_claims_withhold_is_neither_announced_nor_recorded_until_it_opens() 
     bench.view.verdicts = Some([(name("gw"), verdict)].into());
     bench.publish();
     bench.announced();
-    let known = bench.gateway.assignments.clone().unwrap();
-    let (generation, group) = (known.generation(), known.vlan_group(&name("gw"), vid(20)).unwrap());
-    let succession = Some(Succession {
-        from: THERE,
-        silence: LEASE,
-        had_failed: true,
-        group: known.vlan_groups()[group.index()],
-    });
-    bench.report(Report::Deadline { generation, group, left: LEASE, succession });
+    succeed_sibling(&mut bench);
     bench.settle();
     assert_eq!((bench.gateway.forwarded(), bench.gateway.taken_over.len()), (only(10), 0));
 
@@ -54,6 +60,27 @@ fn vlan_that_claims_withhold_is_neither_announced_nor_recorded_until_it_opens() 
     bench.publish();
     assert_eq!(bench.announced(), only(20));
     assert_matches!(bench.gateway.actions[..], [Action::TookOver(_)]);
+}
+
+#[test]
+fn r6_takeover_is_not_from_a_failed_trunk_alone_if_the_tunnel_broke_in_its_gap() {
+    for (ago, is_of_trunk) in [(3 * LEASE, true), (LEASE, false)] {
+        let mut bench = Bench::leased();
+        bench.publish();
+        bench.announced();
+        let silence = Some(2 * LEASE);
+        let fault = HostFault { withdrawn: VlanSet::default(), silence, detection: LEASE };
+        bench.gateway.trunk_faults.insert((name("gw"), name("gw-b")), fault);
+        bench.gateway.trunk_faults_at = NOW;
+        bench.gateway.cut_off_at.insert(name("gw-b"), NOW.saturating_sub(ago));
+
+        succeed_sibling(&mut bench);
+        bench.settle();
+
+        let gaps = bench.gateway.take_gaps(NOW);
+        let gap = gaps.iter().find(|gap| gap.vids.contains(vid(20))).unwrap();
+        assert_eq!(gap.is_of_trunk, is_of_trunk, "{ago:?}");
+    }
 }
 
 #[test]
