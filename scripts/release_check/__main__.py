@@ -14,7 +14,7 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from .runner import Check, children_cpu_seconds
+from .runner import SIGNALS, Check, children_cpu_seconds
 from .steps import Release, Step, all_steps, releases
 from .tree import Tree, within
 
@@ -57,7 +57,7 @@ def main(check: Check, steps: Sequence[Step], last: Release, words: Sequence[str
         rest = f" --all adds the other {left_out}." if (left_out := len(steps) - len(selected)) else ""
         print(f"The changes since {last.version} select {len(reasons)} of the steps on request; --list says why.{rest}\n")
     if not arguments.table:
-        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        for number in SIGNALS:
             if signal.getsignal(number) != signal.SIG_IGN:  # as nohup leaves it
                 signal.signal(number, signal.default_int_handler)
         began = time.monotonic()

@@ -22,6 +22,8 @@ POLL_SECONDS = 0.05
 PROGRESS_SECONDS = 60
 # For a step to remove its namespaces and stop its VMs.
 CLEAN_UP_SECONDS = 60
+# The signals that interrupt a check.
+SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 PASSED, FAILED, INTERRUPTED = "passed", "FAILED", "interrupted"
 # The closing line of our scripts, or that of a Rust test program.
@@ -156,10 +158,11 @@ def _execute(step: Step, root: Path, log: Path) -> Generator[None, None, tuple[i
     environment = {name: value for name, value in os.environ.items() if not name.startswith("SLUICE") or name in _INHERITED}
     command = ["nice", "-n", str(step.lane), "sh", "-c", step.command]
     began = shown = time.monotonic()
-    with log.open("w") as output:
-        process = subprocess.Popen(command, cwd=root, env=environment, process_group=0,
-                                   stdin=subprocess.DEVNULL, stdout=output, stderr=output)
-    try:
+    with contextlib.ExitStack() as stack:
+        with _deferring_signals(), log.open("w") as output:
+            process = subprocess.Popen(command, cwd=root, env=environment, process_group=0,
+                                       stdin=subprocess.DEVNULL, stdout=output, stderr=output)
+            stack.callback(_end_group, process)
         while True:
             # A child's CPU time is added when it is reaped.
             cpu_before = children_cpu_seconds()
@@ -169,8 +172,21 @@ def _execute(step: Step, root: Path, log: Path) -> Generator[None, None, tuple[i
                 shown, last_line = time.monotonic(), log.read_text(errors="replace").rstrip().rpartition("\n")[2]
                 print(f"  {step.name} {_minutes(shown - began)} {last_line.strip()[:100]}", flush=True)
             yield
+
+
+@contextlib.contextmanager
+def _deferring_signals() -> Iterator[None]:
+    """An interrupt inside `Popen` would leave a step that nobody ends. A signal mask would be inherited by the step."""
+    caught: list[int] = []
+    handlers = {number: signal.signal(number, lambda one, _: caught.append(one))
+                for number in SIGNALS if callable(signal.getsignal(number))}
+    try:
+        yield
     finally:
-        _end_group(process)
+        for number, handler in handlers.items():
+            signal.signal(number, handler)
+        if caught:
+            signal.raise_signal(caught[0])
 
 
 def _end_group(leader: "subprocess.Popen[bytes]") -> None:

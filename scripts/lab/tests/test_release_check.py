@@ -14,12 +14,21 @@ from release_check.steps import Lane
 # Its arguments are the checkout, the steps and the command line. The tag `release` is the last release.
 # Each step first adds its name to target/ran.
 _PROGRAM = """
-import ast, pathlib, signal, sys
+import ast, os, pathlib, signal, subprocess, sys, time
 from release_check.__main__ import main
 from release_check.runner import Check
 from release_check.steps import Release, Step
 signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell's background jobs ignore it
 root = pathlib.Path(sys.argv[1])
+if "SIGNAL_IN_POPEN" in os.environ:
+    class Interrupted(subprocess.Popen):
+        def __init__(self, command, **options):
+            super().__init__(command, **options)
+            if command[0] == "nice":
+                while not (root / "target/go").exists():
+                    time.sleep(0.01)
+                signal.raise_signal(signal.SIGTERM)
+    subprocess.Popen = Interrupted
 steps = [Step(name, f"echo {name} >>target/ran; {command}", *rest) for name, command, *rest in ast.literal_eval(sys.argv[2])]
 sys.exit(main(Check(root, root / "target"), steps, Release("0.1.0", "release"), sys.argv[3:]))
 """
@@ -127,6 +136,13 @@ class ReleaseCheckTest(unittest.TestCase):
             self.assertIsNone(start_time(child))
         self.write("target/quick", "")
         self.check(steps, ["b", "c"], "3 passed, 0 failed")
+
+    def test_a_signal_during_the_start_of_a_step_ends_its_children(self):
+        process = self.start([("a", _SLOW)], SIGNAL_IN_POPEN="1")
+        child = self.sleeper()
+        self.write("target/go", "")
+        self.finish(process, ["a"], "0 passed, 0 failed, 1 not run")
+        self.assertIsNone(start_time(child))
 
     def test_a_second_check_leaves_a_running_step_alone(self):
         steps = [("a", _SLOW), ("b", _PASS)]
