@@ -98,6 +98,8 @@ pub(crate) enum Action {
     Gate(InterfaceId, Gate),
     /// Send this BPDU on a trunk.
     Relay(Name, Vec<u8>),
+    /// Send this BPDU to the sibling's trunk, by the virtual interface of the pseudowire.
+    Repeat(Name, InterfaceId, Vec<u8>),
     /// Data has begun or ceased to cross the pseudowire of this gateway bridge, or a port at its ends has opened.
     Rerouted(Name),
 }

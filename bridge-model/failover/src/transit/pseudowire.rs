@@ -3,6 +3,7 @@
 //! Each end checks its own gate in both directions, so the caution of one is enough. A gate is a deadline that only
 //! echoed hellos extend, so a stall or a one-way underlay closes it without any thread having to act.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bridge_model::compile::NameHash;
@@ -16,7 +17,7 @@ use super::tree::{Side, Tree};
 use super::{Action, Drain, Gate, Readings, ReceivedBpdu};
 use crate::host::Host;
 use crate::probing::{Continuity, Signal};
-use crate::switch_port::{DATA_LAG, Message, SwitchPort};
+use crate::switch_port::{DATA_LAG, Message, SwitchPort, TreeId};
 use crate::timing::Timing;
 
 /// A BPDU through the pseudowire may overtake a claim through the switches by this much.
@@ -67,6 +68,15 @@ struct Port {
     /// Data that is reported before this time may have arrived before the join.
     active_from: Duration,
     disputed_until: Duration,
+    /// The port's last BPDU of each tree in which it has become a root port before the join.
+    root_bpdus: BTreeMap<TreeId, Vec<u8>>,
+}
+
+/// A new cable's ports signal a topology change as they open. A port that turns from designated to root does not, and
+/// the other switch would keep its MACs on the old path.
+fn needs_topology_change(message: &Message) -> bool {
+    let is_open_root = |it: PortFlags| it.is_learning() && !it.is_designated();
+    message.bpdu.tree.as_ref().is_some_and(|it| it.flags.in_any(is_open_root))
 }
 
 #[derive(Debug)]
@@ -144,6 +154,13 @@ impl Session {
             if let Some(port) = self.port.as_mut().filter(|_| is_first) {
                 port.up_since = port.up_since.max(now.saturating_sub(self.tree.hello_time));
             }
+            if let Some(port) = self.port.as_mut().filter(|_| self.tree.near.has_sent(&message)) {
+                if !self.is_joined && needs_topology_change(&message) {
+                    port.root_bpdus.insert(message.tree, bpdu.frame.to_vec());
+                } else {
+                    port.root_bpdus.remove(&message.tree);
+                }
+            }
         } else if bpdu.interface == self.plan.interface && self.state >= State::Listening {
             self.tree.far.record(now, &message);
             if bpdu.is_relayed {
@@ -161,10 +178,7 @@ impl Session {
         mut frame: Vec<u8>,
         actions: &mut Vec<Action>,
     ) {
-        // A new cable's ports signal a topology change as they open. A port that turns from designated to root does
-        // not, and the near switch would keep its MACs on the old path.
-        let is_open_root = |it: PortFlags| it.is_learning() && !it.is_designated();
-        if message.bpdu.tree.as_ref().is_some_and(|it| it.flags.in_any(is_open_root)) {
+        if needs_topology_change(message) {
             wire::bpdu::signal_topology_change(&mut frame);
         }
         self.tree.record_delivery(now, message);
@@ -340,6 +354,18 @@ impl Session {
         if (self.is_joined, self.is_far_open) != (is_joined, is_far_open) {
             (self.is_joined, self.is_far_open) = (is_joined, is_far_open);
             actions.push(Action::Rerouted(self.plan.gateway.clone()));
+        }
+        if is_joined {
+            self.repeat_root_bpdus(actions);
+        }
+    }
+
+    /// A root port sends its BPDU only once, and the underlay may have lost it.
+    fn repeat_root_bpdus(&mut self, actions: &mut Vec<Action>) {
+        let Some(port) = &mut self.port else { return };
+        for mut frame in std::mem::take(&mut port.root_bpdus).into_values() {
+            wire::bpdu::signal_topology_change(&mut frame);
+            actions.push(Action::Repeat(self.plan.far_trunk.clone(), self.plan.interface, frame));
         }
     }
 

@@ -77,6 +77,12 @@ pub enum Packet {
         trunk: Name,
         frame: Vec<u8>,
     },
+    /// It goes to a sibling's trunk, by the virtual interface of a pseudowire.
+    FarBpdu {
+        trunk: Name,
+        interface: InterfaceId,
+        frame: Vec<u8>,
+    },
     /// It goes into the VLAN that it names.
     Probe {
         trunk: Name,
@@ -350,6 +356,9 @@ impl Trunks {
                 transit::Action::Gate(id, gate) => Action::Gate(id, gate),
                 transit::Action::Send(host, hello) => Action::Send(Packet::Hello { host, hello }),
                 transit::Action::Relay(trunk, frame) => Action::Send(Packet::Bpdu { trunk, frame }),
+                transit::Action::Repeat(trunk, interface, frame) => {
+                    Action::Send(Packet::FarBpdu { trunk, interface, frame })
+                }
                 transit::Action::Rerouted(gateway) => {
                     self.reroute(now, gateway);
                     return None;

@@ -119,6 +119,7 @@ pub(crate) const RARE: &[(Class, u64, &str)] = &[
     (SpanThree, 391_892, ""),
     (SpanThree, 402_026, ""),
     (SpanThree, 428_311, "timers=Slow trees=PerVlan"),
+    (SpanThree, 983_464, ""),
     (PortAmidChanges, 4, "timers=Default"),
     (SlowCompiles, 401_956, ""),
     (SlowCompiles, 743_453, ""),

@@ -241,6 +241,7 @@ impl DataPlane {
     fn output(&self, packet: Packet) -> Option<Output> {
         Some(match packet {
             Packet::Bpdu { trunk, frame } => Output::Bpdu(site::interface_of(&trunk), frame),
+            Packet::FarBpdu { interface, frame, .. } => Output::Bpdu(interface, frame),
             Packet::Probe { trunk, probe } => Output::Probe(site::interface_of(&trunk), probe),
             Packet::Hello { host, hello } => {
                 Output::SendByUnderlay(site::index_of(&host), Task::Hello(Box::new(hello)))

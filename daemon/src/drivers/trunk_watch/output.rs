@@ -9,6 +9,7 @@ use failover::trunks::Packet;
 use wire::probe::Envelope;
 
 use super::TrunkWatch;
+use crate::drivers::protocols::Outgoing;
 use crate::drivers::trunk_frames;
 use crate::state::SiteView;
 use crate::state::conditions::{Condition, Reason};
@@ -31,6 +32,10 @@ impl TrunkWatch {
             match packet {
                 Packet::Bpdu { trunk, frame } => {
                     frames.extend(trunk_frames::unchanged(&site, &trunk, frame));
+                }
+                Packet::FarBpdu { trunk, interface, frame } => {
+                    let slot = trunk_frames::slot_of(&site, &trunk).unwrap_or_default();
+                    frames.push(Outgoing { interface, slot, frame });
                 }
                 Packet::Probe { trunk, probe } => {
                     let body = probe.seal(&self.key);
