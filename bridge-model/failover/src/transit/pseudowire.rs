@@ -360,7 +360,7 @@ impl Session {
         }
     }
 
-    /// A root port sends its BPDU only once, and the underlay may have lost it.
+    /// A root port may send only one BPDU, and the underlay may have lost it.
     fn repeat_root_bpdus(&mut self, actions: &mut Vec<Action>) {
         let Some(port) = &mut self.port else { return };
         for mut frame in std::mem::take(&mut port.root_bpdus).into_values() {
