@@ -17,7 +17,7 @@ use crate::vids::Vids;
 #[derive(Clone, Copy)]
 pub struct Present<'a> {
     pub site: Site<'a>,
-    /// The VIDs that the workers forward.
+    /// See [`Gateway::forwarded_for`](crate::gateway::Gateway::forwarded_for).
     pub forwarded: &'a Vids,
     /// Looks a MAC up in the MAC table.
     pub port_of: &'a dyn Fn(Fid, IndividualMac) -> Option<BridgePortId>,
@@ -147,6 +147,10 @@ impl Announcer {
             None => job.audience != Audience::Vteps || has(forwarded, &job.link),
         };
         self.queue.take_due(now, room, is_valid, is_current)
+    }
+
+    pub(crate) fn has_round(&self, id: RoundId) -> bool {
+        self.rounds.contains(&id)
     }
 
     /// Takes the rounds that have reached the switches, and the VTEPs with guests.

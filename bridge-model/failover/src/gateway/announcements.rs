@@ -11,6 +11,7 @@ use std::time::Duration;
 use bridge_model::types::Name;
 
 use super::{Action, Gateway, Host};
+use crate::announce::Announcer;
 use crate::member::Order;
 use crate::rounds::{Round, RoundId, Schedule, Scope};
 use crate::timing::Timing;
@@ -108,8 +109,17 @@ fn contested(Host { topology, view }: Host<'_>) -> Vids {
 
 impl Gateway {
     /// Returns the VIDs that the newest tables forward at this instant.
-    pub fn forwarded(&self) -> Vids {
+    pub(super) fn forwarded(&self) -> Vids {
         self.open_vids(|deadline| deadline > self.now)
+    }
+
+    /// Returns the VIDs that `announcer` may treat as forwarded. A VID that opens waits for its first round, since only
+    /// then has the MAC table been corrected for the gap. No later frame could undo an announcement of a VM that has left.
+    pub fn forwarded_for(&self, announcer: &Announcer) -> Vids {
+        let first_rounds = self.announcements.series.iter().filter(|series| series.is_before(1));
+        first_rounds
+            .filter(|series| !series.sending.is_some_and(|id| announcer.has_round(id)))
+            .fold(self.announced(), |rest, series| vids::without(&rest, &series.vids))
     }
 
     /// Returns the forwarded VIDs whose announcements have begun, or that need none.

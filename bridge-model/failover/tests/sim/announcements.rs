@@ -105,7 +105,7 @@ impl DataPlane {
         io: &Io<'_>,
         work: impl FnOnce(&mut Announcer, Present<'_>) -> T,
     ) -> T {
-        let forwarded = self.gateway.at(io.own).forwarded();
+        let forwarded = self.gateway.at(io.own).forwarded_for(&self.announcer);
         let Image { tables, numbering, .. } = &*self.published;
         let present = Present {
             site: Site { topology: &self.topology, numbering, tables },

@@ -28,6 +28,7 @@ pub(crate) const RARE: &[(Class, u64, &str)] = &[
     (Shrinking, 9, "timers=Relaxed"),
     (Alone, 256, "timers=Default"),
     (Alone, 983_183, ""),
+    (Alone, 983_883, ""),
     (TwoBoxesAndThree, 50, "timers=Relaxed"),
     (WitnessDown, 224, "timers=Default"),
     (WitnessDown, 82_204, "timers=Default"),

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bridge_model::reach::Reach;
 use bridge_model::types::Name;
 use failover::announce::{Announcer, Present, Queries, Round, Site};
-use failover::gateway::{Event, Gateway};
+use failover::gateway::Event;
 use failover::{Timing, trunk_hosts};
 use parking_lot::Mutex;
 
@@ -123,7 +123,8 @@ impl Thread {
     }
 
     fn with_present<T>(&mut self, work: impl FnOnce(&mut Announcer, Present<'_>) -> T) -> T {
-        let (site, forwarded) = (self.shared.site(), self.keeper.with_gateway(Gateway::forwarded));
+        let site = self.shared.site();
+        let forwarded = self.keeper.with_gateway(|gateway| gateway.forwarded_for(&self.announcer));
         let learning = self.shared.learning.lock();
         let port_of = &|fid, mac| learning.learner.get(fid, mac).map(|entry| entry.bridge_port);
         work(&mut self.announcer, Present { site: compiled(&site), forwarded: &forwarded, port_of })

@@ -5,6 +5,7 @@ use std::assert_matches;
 use bridge_model::compile::Basis;
 
 use super::*;
+use crate::announce::Announcer;
 use crate::host::HostFault;
 
 /// Reports the lease of VLAN 20, whose holder has failed.
@@ -38,6 +39,24 @@ fn case_63_backup_with_lease_and_empty_queues_takes_over_without_compile() {
     let round = Round { id: RoundId(2), forwarded: only(20), ..Round::default() };
     assert!(bench.stand_by(true).contains(&Action::Announce(round)));
     assert!(!bench.gateway.is_failing_over());
+}
+
+#[test]
+fn r6_no_stray_of_an_opened_vlan_is_repaired_before_its_first_round() {
+    let (mut bench, announcer) = (Bench::leased(), Announcer::new(Duration::ZERO));
+    bench.publish();
+    bench.announced();
+    succeed_sibling(&mut bench);
+    bench.stand_by(true);
+    bench.stand_by(true);
+    assert!(bench.gateway.forwarded()[&name("gw")].contains(vid(20)));
+    assert_eq!(bench.gateway.forwarded_for(&announcer), only(10), "the VLAN has just opened");
+
+    assert!(bench.stand_by(true).iter().any(|action| matches!(action, Action::Announce(_))));
+    assert_eq!(bench.gateway.forwarded_for(&announcer), only(10), "the round is on its way");
+
+    bench.gateway.note_announced(NOW, RoundId(2));
+    assert_eq!(bench.gateway.forwarded_for(&announcer), bench.gateway.forwarded());
 }
 
 #[test]
