@@ -58,7 +58,8 @@ fn every_takeover_is_recorded(world: &World) -> Verdict {
         let needed = made.clone().filter(|one| world.record_excuse(one).is_none());
         let records = world.takeovers.iter().filter(|(host, _)| *host == one.to);
         let recorded = records.filter(|(_, record)| record.vids.contains(vids[one.vlan])).count();
-        if !(needed.count()..=made.count()).contains(&recorded) {
+        let extra = usize::from(world.extra_record_excuse().is_some());
+        if !(needed.count()..=made.count() + extra).contains(&recorded) {
             return Err(format!("not one record: {one:?}"));
         }
     }

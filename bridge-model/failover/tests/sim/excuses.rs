@@ -81,6 +81,10 @@ impl World {
                 "on an idle network, nothing shows which of two ports has failed",
             ),
             (
+                self.is_equally_silent(vlan),
+                "while no gateway gets an answer on the underlay, nothing shows which has failed",
+            ),
+            (
                 self.looks_split(vlan),
                 "a mute port that no other trunk reaches looks like one half of a split network",
             ),
@@ -89,6 +93,14 @@ impl World {
                 "two ports that fall mute in turn look like storm control, and status says so",
             ),
         ])
+    }
+
+    /// Whether a VLAN has a forwarder, and no peer answers it or a sibling.
+    fn is_equally_silent(&self, vlan: usize) -> bool {
+        let gateways = || self.plan.layout.gateways();
+        self.plan.class == Class::EquallySilent
+            && gateways().any(|one| self.forwards(one, vlan))
+            && !gateways().any(|one| self.is_answered(one))
     }
 
     /// Whether each gateway's port has been mute, and a gateway reports that the loss has followed the forwarder.
@@ -293,6 +305,18 @@ impl World {
         moves
             .any(|next| (one.at + 1..one.at + lease).contains(&next.at))
             .then_some("its lease ran out before the control thread saw the workers forward")
+    }
+
+    /// Why a host may record one takeover more than it has made.
+    pub(crate) fn extra_record_excuse(&self) -> Excuse {
+        let drill = u64::try_from(self.plan.timing().drill().as_nanos()).unwrap();
+        let drills = || self.plan.faults.iter().filter(|one| one.kind == Kind::Drill);
+        let overlap = |one: &Fault, other: &Fault| {
+            one.host != other.host && one.begin.abs_diff(other.begin) < drill
+        };
+        drills().any(|one| drills().any(|other| overlap(one, other))).then_some(
+            "a DF that regains its lease cannot know that its silent backup has not forwarded meanwhile",
+        )
     }
 
     /// Why a VLAN may lose frames long after the last fault.

@@ -1,10 +1,11 @@
 //! Seeds that have found a fault, or that reach a rare order of events. Every run of their class includes them.
 
 use crate::faults::Class::{
-    self, AfterRepair, Alone, Degraded, Drills, Forming, Links, LostPeers, Port, PortAmidChanges,
-    PortAndOther, PortsAndOther, ProbedTwo, Rack, Retimed, Retired, Ring, RingThree, Shrinking,
-    SilentUnderlay, SilentUnderlayAndOther, SlowCompiles, Span, SpanThree, Storm, Switches,
-    Switchover, TwoBoxesAndThree, TwoDrains, WitnessDown, WrongDisk, WrongDiskAndOther,
+    self, AfterRepair, Alone, Degraded, Drills, EquallySilent, Forming, Links, LostPeers, Port,
+    PortAmidChanges, PortAndOther, PortsAndOther, ProbedTwo, Rack, Retimed, Retired, Ring,
+    RingThree, Shrinking, SilentUnderlay, SilentUnderlayAndOther, SlowCompiles, Span, SpanThree,
+    Storm, Switches, Switchover, TwoBoxesAndThree, TwoDrains, WitnessDown, WrongDisk,
+    WrongDiskAndOther,
 };
 
 /// The class, the seed, and the [dimensions](crate::dimensions) that the seed does not choose.
@@ -126,6 +127,8 @@ pub(crate) const RARE: &[(Class, u64, &str)] = &[
     (SlowCompiles, 743_453, ""),
     (SlowCompiles, 982_155, ""),
     (Drills, 982_182, ""),
+    (Drills, 984_379, ""),
+    (EquallySilent, 984_409, ""),
     (ProbedTwo, 982_142, ""),
     (Storm, 10, "timers=Relaxed"),
     (Storm, 579_642, ""),

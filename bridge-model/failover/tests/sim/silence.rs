@@ -30,13 +30,18 @@ impl Plan {
 }
 
 impl World {
+    /// Whether some peer would answer a solicitation of `host`.
+    pub(crate) fn is_answered(&self, host: usize) -> bool {
+        let mut peers = self.plan.layout.forwarding_hosts().chain(self.plan.vteps());
+        peers.any(|peer| peer != host && self.answers(host, peer))
+    }
+
     /// Lets `host` solicit its next hops if that is due, and returns what it knows of them.
     pub(crate) fn reach(&mut self, host: usize) -> Reach {
         if !self.plan.class.watches_next_hops() {
             return Reach::Unknown;
         }
-        let mut peers = self.plan.layout.forwarding_hosts().chain(self.plan.vteps());
-        let is_answered = peers.any(|peer| peer != host && self.answers(host, peer));
+        let is_answered = self.is_answered(host);
         let is_silent = self.data_plane(host).is_some_and(|one| one.gateway.is_underlay_silent());
         let next_hops = &mut self.hosts[host].next_hops;
         next_hops.was_found_silent |= is_silent;
