@@ -134,8 +134,12 @@ impl Gateway {
 
     /// Whether VIDs have opened or closed, and their first round has not been sent in full.
     pub(super) fn has_unsent_round(&self) -> bool {
-        self.announcements.series.iter().any(|series| series.is_before(1))
-            || self.any_unannounced(&self.forwarded())
+        self.announcements.series.iter().any(|series| series.is_before(1)) || self.has_just_opened()
+    }
+
+    /// Whether VIDs have opened, and their announcements have not begun.
+    pub(super) fn has_just_opened(&self) -> bool {
+        self.any_unannounced(&self.forwarded())
     }
 
     fn any_unannounced(&self, all: &Vids) -> bool {

@@ -360,8 +360,9 @@ impl Gateway {
     ) -> Option<Change> {
         let waited = now.saturating_sub(self.waiting_since?);
         self.switchover.take_if(|switchover| !switchover.has_links(host.topology));
-        let is_due = (have_emptied_queues
-            || waited >= Timing::WORKER_STALLED + self.timing().slack)
+        // The control thread also begins the announcements, which would have to wait for the whole compile.
+        let is_ready = have_emptied_queues && !self.has_just_opened();
+        let is_due = (is_ready || waited >= Timing::WORKER_STALLED + self.timing().slack)
             && self.may_compile(now, host.view.leases.as_ref(), waited);
         self.waiting_since.take_if(|_| is_due)?;
         self.compile(now, host)

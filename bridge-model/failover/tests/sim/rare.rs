@@ -126,6 +126,7 @@ pub(crate) const RARE: &[(Class, u64, &str)] = &[
     (SlowCompiles, 401_956, ""),
     (SlowCompiles, 743_453, ""),
     (SlowCompiles, 982_155, ""),
+    (SlowCompiles, 984_160, ""),
     (Drills, 982_182, ""),
     (Drills, 984_379, ""),
     (EquallySilent, 984_409, ""),
