@@ -264,7 +264,7 @@ impl World {
     /// Why the gateways may have a VM in the VLAN until it sends again.
     pub(crate) fn misplacement_excuse(&self, vlan: usize, mac: u8) -> Excuse {
         self.silent.mistaken.contains(&(vlan, mac)).then_some(
-            "a broadcast whose copy a silent underlay has lost looks like a move while the forwarder was cut off",
+            "a broadcast looks like a move if its copy was lost unnoticed, or withheld by a peer whose BFD was still down",
         )
     }
 

@@ -31,6 +31,7 @@ pub(crate) const RARE: &[(Class, u64, &str)] = &[
     (Alone, 983_183, ""),
     (Alone, 983_883, ""),
     (TwoBoxesAndThree, 50, "timers=Relaxed"),
+    (TwoBoxesAndThree, 984_712, ""),
     (WitnessDown, 224, "timers=Default"),
     (WitnessDown, 82_204, "timers=Default"),
     (WitnessDown, 8_200_284, ""),

@@ -69,7 +69,7 @@ pub(crate) struct SilentHosts {
     switch_deaf_until: u64,
     /// When a topology change last flushed the MACs on each gateway's trunks.
     pub(crate) flushed_at: [Option<u64>; HOSTS],
-    /// The VLANs and MACs that a gateway took to have moved, because its silent underlay had lost a frame's copy.
+    /// The VLANs and MACs that a gateway took to have moved, because it lacked a frame's copy without knowing.
     pub(crate) mistaken: BTreeSet<(usize, u8)>,
     /// When each gateway last lacked its underlay, or a BFD session that could be up.
     lacked_overlay_at: [u64; HOSTS],

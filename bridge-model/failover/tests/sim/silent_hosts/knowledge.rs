@@ -131,8 +131,14 @@ impl World {
         // A peer sends nothing until its end of the BFD session is up again.
         let recovery = self.plan.scaled(300);
         let has_hidden_copy = |one: &Fault| {
-            (one.kind, one.host) == (Kind::Blackhole, gateway)
-                && (one.begin..one.end.unwrap_or(u64::MAX).saturating_add(recovery)).contains(&at)
+            let end = one.end.unwrap_or(u64::MAX);
+            let from = match one.kind {
+                Kind::Blackhole => one.begin,
+                // The gateway knows when it lacks carrier.
+                Kind::Dark => end,
+                _ => return false,
+            };
+            one.host == gateway && (from..end.saturating_add(recovery)).contains(&at)
         };
         let is_server = |one: &SilentHost| {
             one.mac == mac.1 && self.physical_locations().contains(&one.location)
