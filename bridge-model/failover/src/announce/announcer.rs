@@ -17,7 +17,7 @@ use crate::vids::Vids;
 #[derive(Clone, Copy)]
 pub struct Present<'a> {
     pub site: Site<'a>,
-    /// See [`Gateway::forwarded_for`](crate::gateway::Gateway::forwarded_for).
+    /// The VIDs that the workers forward, and that are [announceable](crate::gateway::Gateway::announceable).
     pub forwarded: &'a Vids,
     /// Looks a MAC up in the MAC table.
     pub port_of: &'a dyn Fn(Fid, IndividualMac) -> Option<BridgePortId>,
@@ -149,7 +149,8 @@ impl Announcer {
         self.queue.take_due(now, room, is_valid, is_current)
     }
 
-    pub(crate) fn has_round(&self, id: RoundId) -> bool {
+    /// Whether a round has been added, and its end has not been reported.
+    pub fn has_round(&self, id: RoundId) -> bool {
         self.rounds.contains(&id)
     }
 

@@ -11,7 +11,6 @@ use std::time::Duration;
 use bridge_model::types::Name;
 
 use super::{Action, Gateway, Host};
-use crate::announce::Announcer;
 use crate::member::Order;
 use crate::rounds::{Round, RoundId, Schedule, Scope};
 use crate::timing::Timing;
@@ -113,12 +112,13 @@ impl Gateway {
         self.open_vids(|deadline| deadline > self.now)
     }
 
-    /// Returns the VIDs that `announcer` may treat as forwarded. A VID that opens waits for its first round, since only
-    /// then has the MAC table been corrected for the gap. No later frame could undo an announcement of a VM that has left.
-    pub fn forwarded_for(&self, announcer: &Announcer) -> Vids {
+    /// Returns the forwarded VIDs whose MACs may be announced. A VID that opens waits until its first round is queued,
+    /// since only then has the MAC table been corrected for the gap. Nothing could undo an announcement of a VM that has
+    /// left for the VLAN.
+    pub fn announceable(&self, is_queued: impl Fn(RoundId) -> bool) -> Vids {
         let first_rounds = self.announcements.series.iter().filter(|series| series.is_before(1));
         first_rounds
-            .filter(|series| !series.sending.is_some_and(|id| announcer.has_round(id)))
+            .filter(|series| !series.sending.is_some_and(&is_queued))
             .fold(self.announced(), |rest, series| vids::without(&rest, &series.vids))
     }
 

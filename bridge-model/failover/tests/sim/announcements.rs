@@ -105,7 +105,7 @@ impl DataPlane {
         io: &Io<'_>,
         work: impl FnOnce(&mut Announcer, Present<'_>) -> T,
     ) -> T {
-        let forwarded = self.gateway.at(io.own).forwarded_for(&self.announcer);
+        let forwarded = self.gateway.at(io.own).announceable(|id| self.announcer.has_round(id));
         let Image { tables, numbering, .. } = &*self.published;
         let present = Present {
             site: Site { topology: &self.topology, numbering, tables },

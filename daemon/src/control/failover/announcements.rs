@@ -124,7 +124,8 @@ impl Thread {
 
     fn with_present<T>(&mut self, work: impl FnOnce(&mut Announcer, Present<'_>) -> T) -> T {
         let site = self.shared.site();
-        let forwarded = self.keeper.with_gateway(|gateway| gateway.forwarded_for(&self.announcer));
+        let is_queued = |id| self.announcer.has_round(id);
+        let forwarded = self.keeper.with_gateway(|gateway| gateway.announceable(is_queued));
         let learning = self.shared.learning.lock();
         let port_of = &|fid, mac| learning.learner.get(fid, mac).map(|entry| entry.bridge_port);
         work(&mut self.announcer, Present { site: compiled(&site), forwarded: &forwarded, port_of })

@@ -5,7 +5,6 @@ use std::assert_matches;
 use bridge_model::compile::Basis;
 
 use super::*;
-use crate::announce::Announcer;
 use crate::host::HostFault;
 
 /// Reports the lease of VLAN 20, whose holder has failed.
@@ -43,20 +42,18 @@ fn case_63_backup_with_lease_and_empty_queues_takes_over_without_compile() {
 
 #[test]
 fn r6_no_stray_of_an_opened_vlan_is_repaired_before_its_first_round() {
-    let (mut bench, announcer) = (Bench::leased(), Announcer::new(Duration::ZERO));
+    let mut bench = Bench::leased();
     bench.publish();
     bench.announced();
     succeed_sibling(&mut bench);
     bench.stand_by(true);
     bench.stand_by(true);
     assert!(bench.gateway.forwarded()[&name("gw")].contains(vid(20)));
-    assert_eq!(bench.gateway.forwarded_for(&announcer), only(10), "the VLAN has just opened");
+    assert_eq!(bench.gateway.announceable(|_| true), only(10), "the VLAN has just opened");
 
     assert!(bench.stand_by(true).iter().any(|action| matches!(action, Action::Announce(_))));
-    assert_eq!(bench.gateway.forwarded_for(&announcer), only(10), "the round is on its way");
-
-    bench.gateway.note_announced(NOW, RoundId(2));
-    assert_eq!(bench.gateway.forwarded_for(&announcer), bench.gateway.forwarded());
+    assert_eq!(bench.gateway.announceable(|_| false), only(10), "the round is not yet queued");
+    assert_eq!(bench.gateway.announceable(|id| id == RoundId(2)), bench.gateway.forwarded());
 }
 
 #[test]
