@@ -4,15 +4,15 @@ use bridge_model::compile::Location;
 use bridge_model::types::{BridgePortId, Fid, IndividualMac, MacAddr};
 use failover::Host;
 use failover::announce::{
-    Announcer, KnownMac, KnownMacs, MacSide, Place, Present, Round, Site, Stray,
+    Announcer, KnownMac, KnownMacs, MacSide, Place, Present, Rarp, Round, Site, Stray,
 };
 use failover::gateway::Event;
 
 use crate::data_plane::DataPlane;
-use crate::process::{Io, Output};
+use crate::process::{Io, Output, Task};
 use crate::site::VOTERS;
 use crate::traffic::{self, BROADCAST, Frame};
-use crate::workers::{Image, Mark, Workers};
+use crate::workers::{Image, Mark, WORKER_LAG, Workers};
 
 /// The address of a simulated MAC.
 pub(crate) fn address(mac: u8) -> IndividualMac {
@@ -118,20 +118,29 @@ impl DataPlane {
     /// Sends the frames that are due. The simulation has so few MACs that it does not pace them.
     pub(crate) fn send_announcements(&mut self, io: &mut Io<'_>) {
         let due = self.with_present(io, |it, present| it.take_due(io.own, usize::MAX, present));
-        let fids = self.published.fids;
         for rarp in due {
-            let Some(vlan) = fids.iter().position(|one| *one == Some(rarp.fid)) else { continue };
-            let frame = Frame { vlan, source: short(rarp.mac), destination: BROADCAST, number: 0 };
-            let (is_redirected, is_flooded) =
-                (rarp.mark().is_redirected(), rarp.mark().is_flooded());
-            let mark = Mark { is_flooded, is_redirected, ..Mark::default() };
-            io.outputs.push(Output::Announced(frame.source));
-            for to in &*rarp.to {
-                self.workers.inject(io, rarp.fid, *to, mark, frame);
+            let delay = if io.has_slow_workers { io.random.below(WORKER_LAG) } else { 0 };
+            io.outputs.push(Output::Announced(short(rarp.mac), delay));
+            if delay > 0 {
+                io.outputs.push(Output::Later(delay, Task::Inject(rarp)));
+            } else {
+                self.inject(io, &rarp);
             }
         }
         for id in self.announcer.take_sent() {
             self.handle(io, Event::Announced(id));
+        }
+    }
+
+    /// Lets a worker send an announcement, by the tables that it runs by now.
+    pub(crate) fn inject(&self, io: &mut Io<'_>, rarp: &Rarp) {
+        let fids = self.published.fids;
+        let Some(vlan) = fids.iter().position(|one| *one == Some(rarp.fid)) else { return };
+        let frame = Frame { vlan, source: short(rarp.mac), destination: BROADCAST, number: 0 };
+        let (is_redirected, is_flooded) = (rarp.mark().is_redirected(), rarp.mark().is_flooded());
+        let mark = Mark { is_flooded, is_redirected, ..Mark::default() };
+        for to in &*rarp.to {
+            self.workers.inject(io, rarp.fid, *to, mark, frame);
         }
     }
 }

@@ -168,6 +168,7 @@ impl DataPlane {
             Task::Switch(worker, number, image) if number > self.running[worker] => {
                 (self.running[worker], self.workers.images[worker]) = (number, image);
             }
+            Task::Inject(rarp) => self.inject(io, &rarp),
             Task::Frame(ingress, frame) => {
                 if let Ingress::Trunk(id) = ingress {
                     self.count_frame(io, id, frame);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bridge_model::assignment::{Generation, Incarnation};
 use bridge_model::replicated::{self, MemberRole, NodeId, Replicated};
 use bridge_model::types::{InterfaceId, Name};
-use failover::announce::Stray;
+use failover::announce::{Rarp, Stray};
 use failover::claims::{Destination, Source};
 use failover::comparison::Moves;
 use failover::coordinator::{self, Coordinator};
@@ -52,6 +52,8 @@ pub(crate) enum Task {
     Publish,
     /// A worker switches to new tables. Carries the worker index, the publication number and the tables.
     Switch(usize, u64, Rc<Image>),
+    /// A worker takes an announcement from its ring.
+    Inject(Rarp),
     /// The switchover relay is due to replay its queued frames.
     Replay,
     Frame(Ingress, Frame),
@@ -110,8 +112,8 @@ pub(crate) enum Output {
     Flushed,
     /// The relay of a switchover passes a frame on.
     Relayed(Frame),
-    /// The host announces this MAC.
-    Announced(u8),
+    /// The host announces this MAC, by a frame that leaves after this delay.
+    Announced(u8, u64),
     /// The host moves this VLAN's MAC to the segment, for a frame that its standby trunk heard at this time.
     MovedInGap((usize, u8), Duration),
     Vm(Frame),
@@ -131,6 +133,7 @@ pub(crate) struct Io<'a> {
     /// The current time on the host's own clock.
     pub(crate) own: Duration,
     pub(crate) clock: Clock,
+    pub(crate) has_slow_workers: bool,
     pub(crate) random: &'a mut Random,
     pub(crate) outputs: Vec<Output>,
 }

@@ -60,9 +60,10 @@ pub(crate) const RARE: &[(Class, u64, &str)] = &[
     (Degraded, 815_893, "timers=Relaxed"),
     (Degraded, 893_736, "timers=Default"),
     (Degraded, 9_700_081, "timers=Relaxed"),
-    (Retired, 75, ""),
-    (Retired, 278, ""),
-    (Retimed, 496, "change=2"),
+    // These catch the planted bugs `announcement-learned`, `leases-trusted-at-their-end` and `previous-timers-ignored`.
+    (Retired, 51, ""),
+    (Retired, 6917, ""),
+    (Retimed, 518, "change=2"),
     (SilentUnderlay, 395, "timers=Slow"),
     (SilentUnderlayAndOther, 571, "timers=Slow"),
     (SilentUnderlayAndOther, 982_056, ""),

@@ -73,7 +73,7 @@ pub(crate) struct SilentHosts {
     pub(crate) mistaken: BTreeSet<(usize, u8)>,
     /// When each gateway last lacked its underlay, or a BFD session that could be up.
     lacked_overlay_at: [u64; HOSTS],
-    /// When a gateway last announced each MAC.
+    /// When the last announcement of each MAC leaves a gateway.
     announced_at: BTreeMap<u8, u64>,
     judge: Judge,
 }

@@ -17,7 +17,11 @@ use failover::gateway::{DeadlineSlot, NEVER};
 use crate::mac_sync::Version;
 use crate::process::{Io, Output};
 use crate::site::{self, HOSTS, TRUNK, VTEPS};
+use crate::support::MS;
 use crate::traffic::{BROADCAST, FABRIC, Frame};
+
+/// The longest that a [slow worker](crate::faults::Kind::SlowWorkers) is late.
+pub(crate) const WORKER_LAG: u64 = 30 * MS;
 
 #[derive(Debug)]
 pub(crate) struct Image {

@@ -26,7 +26,7 @@ use crate::support::{Clock, MS, Random};
 use crate::traffic::{self, BROADCAST, FABRIC, Frame, Ledger, SERVER, Switch};
 use crate::tree::{self, Payload, Switches};
 use crate::vteps::Vtep;
-use crate::workers::Ingress;
+use crate::workers::{Ingress, WORKER_LAG};
 
 /// The environment as a process observes it at a tick.
 #[derive(Debug)]
@@ -269,7 +269,14 @@ impl World {
         let role = self.plan.layout.role(host);
         let Host { clock, disk, run, process, .. } = &mut self.hosts[host];
         let (now, random) = (self.now, &mut self.random);
-        let mut io = Io { now, own: clock.read(now), clock: *clock, random, outputs: Vec::new() };
+        let mut io = Io {
+            now,
+            own: clock.read(now),
+            clock: *clock,
+            has_slow_workers: false,
+            random,
+            outputs: Vec::new(),
+        };
         let has_workers = role != MemberRole::Witness;
         let data_plane = has_workers.then(|| DataPlane::new(&mut io, disk));
         (*process, *run) = (Some(Process::new(disk, role, data_plane)), *run + 1);
@@ -321,7 +328,8 @@ impl World {
             return;
         }
         let run = self.hosts[host].run;
-        if self.has(host, &[Kind::Pause]) && !matches!(task, Task::Frame(..) | Task::Switch(..)) {
+        let is_for_worker = matches!(task, Task::Frame(..) | Task::Switch(..) | Task::Inject(_));
+        if self.has(host, &[Kind::Pause]) && !is_for_worker {
             let pauses =
                 self.plan.faults.iter().filter(|one| one.kind == Kind::Pause && one.host == host);
             let end = pauses.filter(|one| one.begin <= self.now).filter_map(|one| one.end).max();
@@ -336,10 +344,12 @@ impl World {
         // Tasks that only hand a packet to a thread are passive: they need no claims poll and no forwarding check.
         let is_passive = matches!(task, Task::Datagram(_) | Task::Frame(..));
         let around = matches!(task, Task::Tick).then(|| self.surroundings(host));
+        let has_slow_workers = self.has(host, &[Kind::SlowWorkers]);
         let Host { clock, process: Some(process), .. } = &mut self.hosts[host] else { return };
         let (now, random) = (self.now, &mut self.random);
         let outputs = std::mem::take(&mut self.spare_outputs);
-        let mut io = Io { now, own: clock.read(now), clock: *clock, random, outputs };
+        let mut io =
+            Io { now, own: clock.read(now), clock: *clock, has_slow_workers, random, outputs };
         if let Some(around) = around {
             process.tick(&mut io, &around);
             io.soon(9900, 10_100, Task::Tick);
@@ -372,7 +382,7 @@ impl World {
         match output {
             Output::Later(mut delay, task) => {
                 if matches!(task, Task::Switch(..)) && self.has(host, &[Kind::SlowWorkers]) {
-                    delay += self.random.below(30 * MS);
+                    delay += self.random.below(WORKER_LAG);
                 }
                 if matches!(task, Task::Publish) && self.has(host, &[Kind::SlowCompiles]) {
                     delay += crate::slow_compiles::draw(&self.plan, &mut self.random);
@@ -405,7 +415,7 @@ impl World {
             }
             Output::Tunnel(to, mark, frame) => self.tunnel(host, to, mark, frame),
             Output::Relayed(frame) => self.ledger.update(frame, |sent| sent.is_relayed = true),
-            Output::Announced(mac) => self.note_announcement(host, mac),
+            Output::Announced(mac, delay) => self.note_announcement(host, mac, delay),
             Output::MovedInGap(mac, heard) => {
                 self.note_move_in_gap(host, mac, heard);
                 self.share_soon(mac.1);

@@ -101,7 +101,7 @@ pub(crate) enum Kind {
     /// The host's heartbeats are late by up to 40 ms in 3 % of cases, and this percentage is lost. Unlike `Loss`, the
     /// fault hits the copies on both paths alike.
     Noise(u64),
-    /// Each of the host's workers switches to new tables up to 30 ms late.
+    /// Each of the host's workers switches to new tables, and sends announcements, up to 30 ms late.
     SlowWorkers,
     /// Each compile of the host outlasts the grace time of the arbiters.
     SlowCompiles,

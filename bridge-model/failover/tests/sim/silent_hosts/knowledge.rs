@@ -111,10 +111,11 @@ impl World {
         self.silent.hosts = hosts;
     }
 
-    pub(crate) fn note_announcement(&mut self, gateway: usize, mac: u8) {
+    pub(crate) fn note_announcement(&mut self, gateway: usize, mac: u8, delay: u64) {
         let Some(index) = self.silent.hosts.iter().position(|host| host.mac == mac) else { return };
         let host = self.silent.hosts[index];
-        self.silent.announced_at.insert(mac, self.now);
+        let last = self.silent.announced_at.entry(mac).or_default();
+        *last = (*last).max(self.now + delay);
         // After a flush, MAC sync can bring back the old place from a gateway that has missed the move.
         let side = self.data_plane(gateway).and_then(|plane| plane.side_of(host.vlan(), mac));
         self.note(format!("h{gateway}: announces {mac:#x}, which it has on the side {side:?}"));
